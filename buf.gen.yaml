@@ -6,9 +6,6 @@ plugins:
   - local: ["go", "tool", "-modfile=scripts/tools/protoc-gen-go-grpc/go.mod", "protoc-gen-go-grpc"]
     out: .
     opt: paths=source_relative
-  - local: ["go", "tool", "-modfile=scripts/tools/grpc-gateway/go.mod", "protoc-gen-grpc-gateway"]
-    out: .
-    opt: [paths=source_relative, standalone=true, omit_package_doc=true, strict_deep_wildcard=true]
   - local: ["go", "run", "./scripts/openapi", "go", "tool", "-modfile=scripts/tools/grpc-gateway/go.mod", "protoc-gen-openapiv3"]
     out: .
     opt: disable_default_errors=true

@@ -12,7 +12,4 @@ cp -f "$definitions"/third_party/googleapis/google/api/{annotations,http}.proto 
 
 go tool -modfile=scripts/tools/buf/go.mod buf generate --path transport
 
-# The gateway's code gets a package of its own, so that clients do without it.
-sed 's/^package vaultpb$/package rest/' transport/vaultpb/vault.pb.gw.go >transport/rest/vault.pb.gw.go
-rm transport/vaultpb/vault.pb.gw.go
-git ls-files -z '*.proto' '*.pb.go' '*.pb.gw.go' '*/openapi.json' | xargs -0 sha256sum >scripts/generated.sum
+git ls-files -z '*.proto' '*.pb.go' '*/openapi.json' | xargs -0 sha256sum >scripts/generated.sum

@@ -107,7 +107,7 @@ part_dear() { git grep -lE "^func ($dear)\(" | sed 's|^|./|; s|/[^/]*$||' | sort
 # Generated code is committed; what the pinned generators make must be what is there.
 part_generate() {
   ./scripts/generate.sh
-  git diff --exit-code -- '*.pb.go' '*.pb.gw.go' '*/openapi.json' scripts/generated.sum || { echo "generated code is not what the .proto files yield; commit the result of scripts/generate.sh"; return 1; }
+  git diff --exit-code -- '*.pb.go' '*/openapi.json' scripts/generated.sum || { echo "generated code is not what the .proto files yield; commit the result of scripts/generate.sh"; return 1; }
   go tool -modfile=scripts/tools/buf/go.mod buf lint --path transport
 }
 

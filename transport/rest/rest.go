@@ -23,7 +23,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // Prefix of all paths that this door answers.
@@ -76,19 +75,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		runtime.WithMiddlewares(described()),
 		runtime.WithDisablePathLengthFallback(), runtime.WithDisableHTTPMethodOverride(), runtime.WithStrictDeepWildcardMatching(),
 	)
-	calls, ctx := filling{conn}, context.Background()
-	for _, err := range []error{ // they only say that a client is missing
-		RegisterKeysHandlerClient(ctx, gateway, vaultpb.NewKeysClient(calls)),
-		RegisterClassesHandlerClient(ctx, gateway, vaultpb.NewClassesClient(calls)),
-		RegisterCryptoHandlerClient(ctx, gateway, vaultpb.NewCryptoClient(calls)),
-		RegisterClusterHandlerClient(ctx, gateway, vaultpb.NewClusterClient(calls)),
-		RegisterLogHandlerClient(ctx, gateway, vaultpb.NewLogClient(calls)),
-		RegisterCeremoniesHandlerClient(ctx, gateway, vaultpb.NewCeremoniesClient(calls)),
-	} {
-		if err != nil {
-			panic(err)
-		}
-	}
+	addRoutes(gateway, filling{conn})
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /api/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

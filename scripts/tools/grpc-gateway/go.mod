@@ -3,7 +3,6 @@ module github.com/conclave-vault/conclave/scripts/tools/grpc-gateway
 go 1.26.0
 
 tool (
-	github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway
 	github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3
 )
 
