@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -128,4 +129,33 @@ func plausible(d protoreflect.MessageDescriptor) proto.Message {
 		}
 	}
 	return m
+}
+
+// TestANodeThatIsCutOffAnswersNobodyWhoLeft: every method of the API, at a node that has not heard of a dismissal. A method that goes by the node's own state fails here.
+func TestANodeThatIsCutOffAnswersNobodyWhoLeft(t *testing.T) {
+	withoutQuorum := []string{"Status", "GetCheckpoint"} // operators and auditors need these when nothing else works
+	c := transporttest.Start(t, "n1", "n2")
+	admin := c.Client(nil)
+	_, err := admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "k", Algorithm: "ed25519"})
+	must(t, err)
+	eve := c.Issue(fsm.RoleAdministrator, "eve", time.Hour, 0)
+	c.Down("n2")
+	_, err = admin.RevokeCertificate(t.Context(), &vaultpb.RevokeCertificateRequest{Role: "administrator", Name: "eve"})
+	must(t, err)
+	left := c.Client(func(cfg *client.Config) {
+		cfg.Certificate, cfg.Addresses, cfg.Timeout = eve, []string{c.Server("n2").Addr}, time.Second
+	})
+	var calls sync.WaitGroup
+	eachMethod(func(m protoreflect.MethodDescriptor) {
+		calls.Go(func() {
+			err := left.Invoke(t.Context(), "/"+string(m.Parent().FullName())+"/"+string(m.Name()), plausible(m.Input()), dynamicpb.NewMessage(m.Output()), grpc.StaticMethod())
+			if answered := err == nil || kind.Of(err) == kind.NotFound; answered && !slices.Contains(withoutQuorum, string(m.Name())) {
+				t.Errorf("%s answers: %v; ask control.Plane.CurrentFor or Authorize", m.Name(), err)
+			}
+		})
+	})
+	calls.Wait()
+	if _, err := left.GetCheckpoint(t.Context(), &vaultpb.GetCheckpointRequest{}); err != nil {
+		t.Errorf("the node cannot be reached at all, so nothing was tried: %v", err)
+	}
 }
