@@ -342,7 +342,7 @@ func DeedOf(c Command) *Deed {
 // ActionOf is the action that a command carries out.
 func ActionOf(c Command) Action { return DeedOf(c).Action }
 
-// Grows reports whether a command makes the state larger for good. Of what can go either way only that does which adds: a user who is taken off a label,
+// Grows reports whether a command makes the state larger for good. Some commands can add or remove, and only adding counts: a user who is taken off a label,
 // or somebody's next certificate, must not wait for a disk.
 func (s *State) Grows(c Command) bool {
 	if c, depends := c.(interface{ grows(*State) bool }); depends {

@@ -55,7 +55,7 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 		switch {
 		case ofState && change.leaves(m.work.KeyRecord(change.Name)):
 			against = append(against, strings.TrimPrefix(r.Message+"; a version could still be used", "; "))
-		case ofState && r.Code != CodeOK, r.Code == CodeNotFound && about == clusterSubject: // nobody has here what it took away
+		case ofState && r.Code != CodeOK, r.Code == CodeNotFound && about == clusterSubject: // it is in force already, or the backup has no such holder
 		case r.Code == CodeOK:
 			taken.Applied = true
 		default:

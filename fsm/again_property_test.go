@@ -82,3 +82,43 @@ func plannedEnd(v fsm.KeyVersion) fsm.Time {
 	}
 	return v.Dates.DeactivateAt
 }
+
+// TestOnlyAResumptionGivesAUseBack: no other order about a version lets it decrypt again, and a restored cluster allows no use that the lost one refused.
+func TestOnlyAResumptionGivesAUseBack(t *testing.T) {
+	start := afterBackup(t)
+	may := func(s *stage, op fsm.Action, version int) bool {
+		k := s.key("k")
+		return s.m.State().Permit(op, &k, k.Versions[version], "").Allowed
+	}
+	for seed := range uint64(1000) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		fork := func(s *stage) *stage { c := *s; c.m = fsm.Continue(s.m.State()); return &c }
+		l := lost{stage: fork(start.stage)}
+		for step := range 16 {
+			if step == 6 {
+				l.restored = fork(l.stage)
+			}
+			c, before := anyOrder(r, l.key("k"), l.clock), fork(l.stage)
+			if result, _ := fork(l.stage).apply(c); result.Code != fsm.CodeOK {
+				continue
+			} else if l.restored == nil {
+				l.must(c)
+			} else {
+				l.order(c)
+			}
+			for i, was := range before.key("k").Versions {
+				stopped := was.State == fsm.StateSuspended || was.Before == fsm.StateSuspended || was.Suspension != nil
+				if stopped && fsm.ActionOf(c) != fsm.ActionResume && may(l.stage, fsm.OpDecrypt, i) {
+					t.Fatalf("seed %d: %s ended the suspension of version %d", seed, fsm.ActionOf(c), i+1)
+				}
+			}
+		}
+		for i := range l.restored.key("k").Versions {
+			for d := range fsm.Deeds() {
+				if d.Uses() && d.Has(fsm.NeedsMaster) && may(l.restored, d.Action, i) && !may(l.stage, d.Action, i) {
+					t.Fatalf("seed %d: %s with version %d was refused, and is allowed after the restore", seed, d.Action, i+1)
+				}
+			}
+		}
+	}
+}

@@ -85,9 +85,6 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 	}
 	if c.Version == 0 {
 		for i, v := range k.Versions {
-			if c.Action == ActionSuspend && v.underlying() == StateDeactivated && v.Suspension == nil {
-				v.Suspension = &Suspension{x.index, c.Reason}
-			}
 			k.Versions[i] = v.replanned(x, &k, c.meaning())
 		}
 	}
@@ -126,6 +123,8 @@ func (v KeyVersion) replanned(x *execution, k *Key, did Action) KeyVersion {
 // changeDetail puts the dates that the state keeps into the log too, where they stay when the state moves on.
 func changeDetail(c ChangeKey, v KeyVersion) string {
 	switch {
+	case v.Suspension != nil && (c.Action == ActionSuspend || c.meaning() == ActionDeactivate):
+		return "decrypts=after_resume"
 	case v.State == StateDestroyScheduled && c.meaning() == ActionCompromise:
 		return "occurred_at=" + stamp(v.OccurredAt)
 	case v.State == StateDestroyScheduled:
@@ -257,9 +256,9 @@ func fitting(k Key, c ChangeKey) ([]Version, error) {
 func (k Key) suspendedLast(suspended []Version) []Version {
 	latest := uint64(0)
 	for _, n := range suspended {
-		latest = max(latest, k.Versions[n-1].suspendedAt())
+		latest = max(latest, k.Versions[n-1].Suspended().Index)
 	}
-	return slices.DeleteFunc(suspended, func(n Version) bool { return k.Versions[n-1].suspendedAt() != latest })
+	return slices.DeleteFunc(suspended, func(n Version) bool { return k.Versions[n-1].Suspended().Index != latest })
 }
 
 // misfit names the state that is in the way, and what to do.
@@ -267,8 +266,8 @@ func misfit(k Key, c ChangeKey, v KeyVersion) error {
 	if v.State == StateDestroyScheduled && v.Before == StateCompromised && c.meaning() == ActionCompromise {
 		return refuse(CodeState, "key %s version %d is %s, and its compromise is recorded already: see its dates (conclave key get)", k.Name, v.Version, v.State)
 	}
-	if c.Action == ActionSuspend && v.State == StateSuspended {
-		return refuse(CodeState, "key %s is suspended already (%s), and whoever resumes it does not hear of your reason: tell them, or end it for good (conclave key revoke)", k.Name, clip(v.Reason))
+	if c.Action == ActionSuspend && v.Suspended().Index != 0 {
+		return refuse(CodeState, "key %s is suspended already (%s), and whoever resumes it does not hear of your reason: tell them, or end it for good (conclave key revoke)", k.Name, clip(v.Suspended().Reason))
 	}
 	return refuse(CodeState, "key %s version %d is %s: %s is not possible; %s", k.Name, v.Version, v.State, c.Action.Verb(), advice(c.Action, v.State))
 }
@@ -283,6 +282,8 @@ func advice(action Action, from KeyState) string {
 		return "only a suspended version is resumed"
 	case action == ActionCancelDestroy:
 		return "only a scheduled destruction is cancelled"
+	case from == StatePreActive:
+		return "it is not in use yet: put its date off (conclave key update --activate-at), or destroy it (conclave key destroy)"
 	case from == StateDestroyScheduled:
 		return "cancel the destruction first (conclave key cancel-destroy)"
 	case from == StateDestroying || from == StateDestroyed || from == StateDestroyedCompromised:

@@ -289,7 +289,7 @@ unknown                -          -       -            -                      -
 pre-active             -          -       -            compromised            destroy-scheduled
 active                 suspended  -       deactivated  compromised            -
 suspended              -          active  deactivated  compromised            destroy-scheduled
-deactivated            -          -       -            compromised            destroy-scheduled
+deactivated            deactivated -       -            compromised            destroy-scheduled
 compromised            -          -       -            -                      destroy-scheduled
 destroy-scheduled      -          -       -            destroy-scheduled      -
 destroying             -          -       -            -                      -

@@ -48,7 +48,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 		return err
 	}
 	switch {
-	case k.Revision != c.Revision || !x.alone && !c.Due.planned(x, k): // alone: it was done, whatever is planned here
+	case k.Revision != c.Revision || !x.alone && !c.Due.planned(x, k): // a restore repeats it even if the backup has no such date
 		return notDue(c.Due)
 	case c.Kind == DueRotate:
 		return c.rotate(x, k, "due_at="+stamp(c.At))
@@ -113,9 +113,7 @@ func (c ExecuteDue) rotate(x *execution, k Key, detail string) error {
 
 // afterDate returns v when a date of it has come.
 func (v KeyVersion) afterDate(kind DueKind, index uint64, now Time) KeyVersion {
-	if v.State == StateSuspended { // no date gives back what a suspension took
-		v.Suspension = &Suspension{v.ChangedIndex, v.Reason}
-	}
+	v = v.stillSuspended()
 	v.ChangedAt, v.ChangedIndex = now, index
 	switch kind {
 	case DueActivate:

@@ -422,6 +422,7 @@ type KeyVersion struct {
 	Dates       *Dates       `cbor:"19,keyasint,omitempty"` // nil: none
 	Destruction *Destruction `cbor:"20,keyasint,omitempty"` // nil until it is being destroyed
 	Suspension  *Suspension  `cbor:"21,keyasint,omitempty"` // of a deactivated version; nil: none
+	Tainted     []byte       `cbor:"22,keyasint,omitempty"` // of a compromised version: see materialHash. It outlives the material
 }
 
 // Suspension keeps a deactivated version from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

@@ -14,12 +14,16 @@ type exportModel struct {
 	states map[fsm.Version]string
 	born   map[fsm.Version]bool // made exportable
 	never  bool
+	paused map[fsm.Version]bool // suspended, whatever its state is since
 }
 
 func (m *exportModel) hear(events []fsm.Event) {
 	for _, e := range events {
 		if e.Version != 0 && e.To != "" {
 			m.states[e.Version] = e.To
+		}
+		if e.Action == fsm.ActionSuspend || e.Action == fsm.ActionResume {
+			m.paused[e.Version] = e.Action == fsm.ActionSuspend
 		}
 	}
 }
@@ -28,7 +32,7 @@ func (m *exportModel) hear(events []fsm.Event) {
 func (m *exportModel) may(v fsm.Version) bool {
 	switch m.states[v] {
 	case "pre-active", "active", "deactivated":
-		return m.born[v] && !m.never
+		return m.born[v] && !m.never && !m.paused[v]
 	}
 	return false
 }
@@ -40,7 +44,7 @@ func TestNothingElseIsExported(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		id := fsm.KeyID(uuid("k"))
-		m := &exportModel{states: map[fsm.Version]string{}, born: map[fsm.Version]bool{}}
+		m := &exportModel{paused: map[fsm.Version]bool{}, states: map[fsm.Version]string{}, born: map[fsm.Version]bool{}}
 		made := material(1)
 		made.Exportable = rapid.IntRange(0, 3).Draw(rt, "born") != 0
 		_, events := s.apply(fsm.CreateKey{ID: id, Name: "k", Algorithm: "ed25519", Material: made})

@@ -501,16 +501,16 @@ func (s *State) setKey(k Key) {
 	}
 }
 
-// taint counts the compromised versions of a key, by their public halves; nil: there is none.
+// taint counts the compromised versions of a key, by their material; nil: there is none.
 func (k *Key) taint(s *State, by int) {
 	if k == nil {
 		return
 	}
 	for _, v := range k.Versions {
-		if v.underlying() != StateCompromised || len(v.PublicKey) == 0 {
+		if len(v.Tainted) == 0 {
 			continue
 		}
-		hash := publicHash(v.PublicKey)
+		hash := string(v.Tainted)
 		if n, _ := s.tainted.Get(hash); n+by > 0 {
 			s.tainted.Set(hash, n+by)
 		} else {
@@ -521,15 +521,23 @@ func (k *Key) taint(s *State, by int) {
 
 // untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
 func (x *execution) untainted(m Material) error {
-	if _, known := x.state.tainted.Get(publicHash(m.PublicKey)); known && len(m.PublicKey) > 0 {
+	if _, known := x.state.tainted.Get(string(materialHash(m.PublicKey, m.Blob))); known {
 		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
 	}
 	return nil
 }
 
-func publicHash(key []byte) string {
-	sum := sha256.Sum256(key)
-	return string(sum[:])
+// materialHash is the same for the same key under any name: the hash of its public half, or else of its wrapped form, which RFC 5649 makes the same each time.
+// It is nil if neither is left.
+func materialHash(public, blob []byte) []byte {
+	if len(public) == 0 {
+		public = blob
+	}
+	if len(public) == 0 {
+		return nil
+	}
+	sum := sha256.Sum256(public)
+	return sum[:]
 }
 
 func (s *State) countKey(class string, by int) {

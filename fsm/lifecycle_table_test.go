@@ -74,9 +74,9 @@ const orderTable = `
 pre-active            active   -         -      -           compromised           destroy-scheduled -              yes
 active                -        suspended -      deactivated compromised           -                 -              yes
 suspended             -        -         active deactivated compromised           destroy-scheduled -              yes
-deactivated           -        -         -      -           compromised           destroy-scheduled -              yes
+deactivated           -        deactivated -      -           compromised           destroy-scheduled -              yes
 compromised           -        -         -      -           -                     destroy-scheduled -              yes
-destroy-scheduled     -        -         -      -           destroy-scheduled     -                 deactivated    -
+destroy-scheduled     -        destroy-scheduled -      -           destroy-scheduled     -                 deactivated    -
 destroying            -        -         -      -           -                     -                 -              -
 destroyed             -        -         -      -           destroyed-compromised -                 -              -
 destroyed-compromised -        -         -      -           -                     -                 -              -

@@ -410,7 +410,7 @@ func (x *execution) checkAhead(what string, at Time) error {
 // ordered: what is deactivated before it is active would never be anything.
 func ordered(d *Dates) error {
 	if d != nil && !d.ActivateAt.IsZero() && !d.DeactivateAt.IsZero() && !d.DeactivateAt.After(d.ActivateAt) {
-		return invalid("the deactivation (%s) comes after the activation (%s)", stamp(d.DeactivateAt), stamp(d.ActivateAt))
+		return invalid("the deactivation (%s) must come after the activation (%s)", stamp(d.DeactivateAt), stamp(d.ActivateAt))
 	}
 	return nil
 }

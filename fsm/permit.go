@@ -28,7 +28,7 @@ func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	if ValidReason(reason) != nil {
 		return denyUse(CodeInvalid, "the reason has at most %d bytes of UTF-8 without control characters", MaxReason)
 	}
-	if use := op.Deed().use; v.Paused() && use != protects && use != verifies { // it takes what both states allow
+	if use := op.Deed().use; v.Paused() && use != protects && use != verifies { // it must be allowed for a suspended version, too
 		if p := Permit(op, c, KeyVersion{State: StateSuspended}, reason); !p.Allowed {
 			return p
 		}

@@ -35,7 +35,7 @@ type State struct {
 	requests     requests
 	classes      sorted[string, *Class]
 	perClass     sorted[string, int] // derived: how many of keys are of which class
-	tainted      sorted[string, int] // derived: the hash of each public half that is compromised, and in how many versions
+	tainted      sorted[string, int] // derived: the hash of each material that is compromised, and in how many versions
 	schedule     sortedDues          // derived: dates of keys and tokens
 	uses         sorted[KeyID, *Use]
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound

@@ -65,6 +65,7 @@ var tombstoneTable = kind{
 		if twice {
 			return invalid("it stands twice")
 		}
+		k.taint(s.state, 1)
 		s.ids = append(s.ids, nameOf{firstBytes(string(id)), id, name})
 		return nil
 	},
@@ -87,7 +88,7 @@ func (k *Key) remains() Key {
 	for i, v := range k.Versions {
 		d := v.destruction()
 		r.Versions[i] = KeyVersion{
-			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt,
+			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt, Tainted: v.Tainted,
 			Destruction: &Destruction{DoneAt: d.DoneAt, Except: d.Except},
 		}
 	}
@@ -103,6 +104,7 @@ func (k *Key) bury(s *State) {
 		}
 		s.countKey(old.Class, -1)
 		old.taint(s, -1)
+		k.taint(s, 1)
 		if c := s.ClassRecord(old.Class); c != nil && c.Lease == LeaseAvailable {
 			s.leftAvailable = s.applied
 		}

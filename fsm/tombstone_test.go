@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -93,5 +94,39 @@ func BenchmarkTombstones(b *testing.B) {
 		} {
 			b.ReportMetric(float64(w.thread)/float64(n), unit)
 		}
+	}
+}
+
+// TestACompromisedKeyNeverComesBack: not by an old file, whether it has a public half or not, and not after its destruction or a restart.
+func TestACompromisedKeyNeverComesBack(t *testing.T) {
+	secret := material(1)
+	secret.PublicKey = nil
+	for algorithm, m := range map[string]fsm.Material{"ed25519": material(1), "aes-256-gcm": secret} {
+		s := cluster(t, true)
+		refused := func(when string) {
+			t.Helper()
+			again := fsm.ImportKey{Key: fsm.CreateKey{ID: fsm.KeyID(uuid(when)), Name: fsm.KeyName(when), Algorithm: algorithm, Material: m}, ImportKey: "n1/" + uuid("i")}
+			if r, _ := s.apply(again); r.Code != fsm.CodeState {
+				t.Errorf("%s, %s: %s %s", algorithm, when, r.Code, r.Message)
+			}
+		}
+		s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: algorithm, Material: m})
+		s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionCompromise, Reason: "stolen"})
+		refused("compromised")
+		s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy})
+		s.clock = s.clock.Add(7 * 24 * time.Hour)
+		s.must(fsm.ExecuteDue{Due: s.dueOf("k", fsm.DueDestroy)})
+		for _, n := range s.m.State().Nodes() {
+			s.must(fsm.RecordErasure{Node: n.ID, Boot: "boot", Erasure: fsm.ErasureState, Erased: []fsm.ErasedVersion{{Key: fsm.KeyID(uuid("k")), Version: 1}}})
+		}
+		if k := s.key("k"); !k.Destroyed() {
+			t.Fatalf("it is %s", k.Versions[0].State)
+		}
+		refused("destroyed")
+		var snapshot bytes.Buffer
+		if err := errors.Join(s.m.State().WriteSnapshot(&snapshot), s.m.Restore(&snapshot)); err != nil {
+			t.Fatal(err)
+		}
+		refused("restarted")
 	}
 }

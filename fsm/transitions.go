@@ -48,6 +48,11 @@ func targetOf(c ChangeKey, v KeyVersion) (KeyState, bool) {
 			return StateDestroyScheduled, v.Before == StateSuspended
 		}
 		return target(action, v.State)
+	case ActionSuspend:
+		if v.underlying() == StateDeactivated { // it stays so, and stops decrypting
+			return v.State, v.Suspension == nil
+		}
+		return target(action, v.State)
 	case ActionResume:
 		if v.Paused() {
 			return StateDeactivated, true
@@ -77,6 +82,13 @@ func revokedAs(reason string) Action {
 // changed returns v after c, at an index and a log time; to is what targetOf said.
 func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) KeyVersion {
 	from := v.State
+	if c.meaning() == ActionDeactivate {
+		v = v.stillSuspended()
+	}
+	if from == to && c.Action == ActionSuspend {
+		v.Suspension = &Suspension{index, c.Reason}
+		return v
+	}
 	if from == to && c.Action == ActionDestroy {
 		v.DestroyAt, v.ChangedAt, v.ChangedIndex = now.Add(c.After), now, index
 		return v
@@ -120,6 +132,9 @@ func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) Key
 
 func (v KeyVersion) compromised(c ChangeKey, now Time) KeyVersion {
 	v.CompromisedAt, v.OccurredAt = now, c.OccurredAt
+	if !v.State.Destroyed() { // else there is nothing to know it by
+		v.Tainted = materialHash(v.PublicKey, v.Blob)
+	}
 	if c.OccurredAt.IsZero() {
 		v.OccurredAt = now
 	}
@@ -134,13 +149,21 @@ func (v KeyVersion) underlying() KeyState {
 	return v.State
 }
 
+// stillSuspended is for a version that is about to be deactivated. A deactivated version decrypts, and only a resumption may give that back.
+func (v KeyVersion) stillSuspended() KeyVersion {
+	if v.underlying() == StateSuspended {
+		v.Suspension = &Suspension{v.ChangedIndex, v.Reason}
+	}
+	return v
+}
+
 // Paused reports whether a version is deactivated, and suspended with its key.
 func (v KeyVersion) Paused() bool { return v.State == StateDeactivated && v.Suspension != nil }
 
-// suspendedAt is the index of the order that suspended or paused a version.
-func (v KeyVersion) suspendedAt() uint64 {
-	if v.Paused() {
-		return v.Suspension.Index
+// Suspended says by which order a version is suspended or paused; zero if it is neither.
+func (v KeyVersion) Suspended() Suspension {
+	if v.State == StateSuspended || v.Paused() {
+		return *v.stillSuspended().Suspension
 	}
-	return v.ChangedIndex
+	return Suspension{}
 }

@@ -69,11 +69,12 @@ func conversions() map[string]conversion {
 		"version": {version, usedVersion, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"exported_at": {"Dates"},
+			"exported_at": {"Dates"}, "suspended_for": {"State", "Reason"}, "suspended_index": {"State", "ChangedIndex"},
 		},
 			map[string]string{
-				"Suspension":   "the reason of a deactivated version tells it",
-				"ChangedIndex": internal, "Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
+				"Tainted":    "only imports look at it",
+				"Suspension": "the reason of a deactivated version tells it",
+				"Before":     internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) }, map[string][]string{"hsm_library": {"Library"}},

@@ -153,7 +153,7 @@ func (ks *Keys) Rotate(ctx context.Context, c policy.Principal, id fsm.RequestID
 		if err != nil {
 			return fsm.Result{}, err
 		}
-		return ks.plane.Write(ctx, c, id, []any{name, activateAt}, fsm.RotateKey{Name: name, ID: k.ID, Version: next, Material: m, ActivateAt: fsm.TimeOf(activateAt), Suspended: suspended})
+		return ks.plane.Write(ctx, c, id, []any{name, activateAt, suspended}, fsm.RotateKey{Name: name, ID: k.ID, Version: next, Material: m, ActivateAt: fsm.TimeOf(activateAt), Suspended: suspended})
 	})
 }
 

@@ -1854,6 +1854,8 @@ type KeyVersion struct {
 	// When it makes new protection (signatures, ciphertexts, MACs) no longer: at deactivate_at, or when its class's originator period ends. Absent: on no date.
 	OriginatorPeriodEndsAt *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=originator_period_ends_at,json=originatorPeriodEndsAt,proto3" json:"originator_period_ends_at,omitempty"`
 	RecipientPeriodEndsAt  *timestamppb.Timestamp `protobuf:"bytes,44,opt,name=recipient_period_ends_at,json=recipientPeriodEndsAt,proto3" json:"recipient_period_ends_at,omitempty"` // when what it protected is processed no longer, but by exception; absent: on no date
+	SuspendedFor           string                 `protobuf:"bytes,45,opt,name=suspended_for,json=suspendedFor,proto3" json:"suspended_for,omitempty"`                                // the reason of its suspension, also where it is deactivated; empty: it is not suspended
+	SuspendedIndex         uint64                 `protobuf:"varint,46,opt,name=suspended_index,json=suspendedIndex,proto3" json:"suspended_index,omitempty"`                         // of that order; a resumption ends the latest one
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -2047,6 +2049,20 @@ func (x *KeyVersion) GetRecipientPeriodEndsAt() *timestamppb.Timestamp {
 		return x.RecipientPeriodEndsAt
 	}
 	return nil
+}
+
+func (x *KeyVersion) GetSuspendedFor() string {
+	if x != nil {
+		return x.SuspendedFor
+	}
+	return ""
+}
+
+func (x *KeyVersion) GetSuspendedIndex() uint64 {
+	if x != nil {
+		return x.SuspendedIndex
+	}
+	return 0
 }
 
 // UseLimit is how much a key may be used: every use of its private or secret half counts, verifying does not.
@@ -12779,7 +12795,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10next_rotation_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\x0enextRotationAt\x12\x1f\n" +
 	"\vpublic_only\x18- \x01(\bR\n" +
 	"publicOnly\x12\x12\n" +
-	"\x04held\x18, \x01(\bR\x04held\"\xd3\t\n" +
+	"\x04held\x18, \x01(\bR\x04held\"\xa1\n" +
+	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -12814,7 +12831,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vexported_at\x18* \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"exportedAt\x12U\n" +
 	"\x19originator_period_ends_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\x16originatorPeriodEndsAt\x12S\n" +
-	"\x18recipient_period_ends_at\x18, \x01(\v2\x1a.google.protobuf.TimestampR\x15recipientPeriodEndsAt\"\x83\x01\n" +
+	"\x18recipient_period_ends_at\x18, \x01(\v2\x1a.google.protobuf.TimestampR\x15recipientPeriodEndsAt\x12#\n" +
+	"\rsuspended_for\x18- \x01(\tR\fsuspendedFor\x12'\n" +
+	"\x0fsuspended_index\x18. \x01(\x04R\x0esuspendedIndex\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +

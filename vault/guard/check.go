@@ -52,7 +52,7 @@ func (g *Guard) checkAgain(ctx context.Context, req Request, first verdict) (ver
 // confirm decides under LeaseStrict: from a state with all that was committed when it is called. The leader names that index only after
 // a majority has answered a question that it asked later, so it was the leader then; no clock has a part in it.
 func (g *Guard) confirm(ctx context.Context, req Request) (verdict, error) {
-	serving := g.cfg.Lease() // of no weight here; but whoever waits for this node waits until it has run out, and by then the result must have left
+	serving := g.cfg.Lease() // it decides nothing here, but the result must leave before it ends
 	if !serving.Valid() {
 		serving = lease.Lease{}
 	}

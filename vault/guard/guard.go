@@ -156,7 +156,7 @@ func (g *Guard) Inspect(ctx context.Context, req Request) (Selected, error) {
 		if fenced {
 			return ErrFenced
 		}
-		if !s.Serves(g.cfg.Node, g.cfg.Boot) || !l.Valid() { // nobody waits for the lease of one that does not
+		if !s.Serves(g.cfg.Node, g.cfg.Boot) || !l.Valid() { // the leader waits only for nodes that serve, so the lease of another proves nothing
 			return ErrNoLease
 		}
 		return err

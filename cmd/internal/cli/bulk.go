@@ -203,27 +203,29 @@ func (j job) skips(k *vaultpb.Key) string {
 			return "it is " + state + ", and a new version would put it into use"
 		}
 	case "suspend": // where a key may come into use without this order, the cluster's refusal must be seen
-		if some(func(v *vaultpb.KeyVersion) bool { return v.GetState() == "active" || v.GetActivateAt() != nil }) {
+		if some(func(v *vaultpb.KeyVersion) bool {
+			return v.GetState() == "active" || v.GetActivateAt() != nil || v.GetState() == "deactivated" && v.GetSuspendedFor() == ""
+		}) {
 			return ""
 		}
-		if some(func(v *vaultpb.KeyVersion) bool { return v.GetState() == "suspended" && v.GetReason() == j.Reason }) {
+		if some(func(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() == j.Reason }) {
 			return "it is suspended for this reason already"
 		}
-		if !some(func(v *vaultpb.KeyVersion) bool { return v.GetState() == "suspended" || v.GetState() == "pre-active" }) {
-			return "it is " + state + "; deactivated versions still decrypt"
+		if !some(func(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() != "" || v.GetState() == "pre-active" }) {
+			return "it is " + state
 		}
 	case "resume": // the cluster undoes the latest suspension
 		var latest *vaultpb.KeyVersion
 		for _, v := range k.GetVersions() {
-			if v.GetState() == "suspended" && !v.GetChangedAt().AsTime().Before(latest.GetChangedAt().AsTime()) {
+			if v.GetSuspendedIndex() > latest.GetSuspendedIndex() {
 				latest = v
 			}
 		}
 		if latest == nil {
 			return "it is " + state
 		}
-		if latest.GetReason() != j.SuspendedFor {
-			return "it was suspended for another reason: " + latest.GetReason()
+		if latest.GetSuspendedFor() != j.SuspendedFor {
+			return "it was suspended for another reason: " + latest.GetSuspendedFor()
 		}
 	case "label":
 		if req := j.relabel(k); len(req.GetSetLabels())+len(req.GetRemoveLabels()) == 0 {

@@ -68,7 +68,9 @@ func keyChange(e *Env, ch change) *cobra.Command {
 			}
 		}
 		reply, err := c.ChangeKey(cmd.Context(), req)
-		if err == nil && ch.restricts && !e.structured() {
+		if ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
+			e.say("warning: this request was done before, and the key has been resumed since; to suspend it again, leave --request-id out")
+		} else if err == nil && ch.restricts && !e.structured() {
 			e.say("in force on every node")
 		}
 		if same := reply.GetSamePrivateKey(); len(same) > 0 {
@@ -117,7 +119,7 @@ func lasting(req *vaultpb.ChangeKeyRequest) string {
 	if compromises(req) {
 		return what + " is recorded as compromised, for good: it protects nothing any more, and what it protected counts as exposed."
 	}
-	return what + " is deactivated, for good: it signs and encrypts nothing any more; what it protected can still be read."
+	return what + " is deactivated, for good: it signs and encrypts nothing any more; what it protected can still be read, unless it is suspended."
 }
 
 // compromises reports whether a change, for its reason, records a compromise.

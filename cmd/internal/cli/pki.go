@@ -349,7 +349,7 @@ func certificatePEM(der []byte) []byte {
 // keepCA writes the certificate of the cluster's authority, also over that of a former one. What else is there is left alone: it may be what other programs trust.
 func keepCA(path string, text []byte) error {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // its folder may be read-only, or shared with other programs
-		if there, _ := os.ReadFile(path); bytes.Equal(there, text) {
+		if there, _ := os.ReadFile(path); bytes.Contains(there, text) { // also among others
 			return nil
 		}
 	}
