@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // Appointment makes somebody an administrator by custodians' signatures, so that the cluster has one again when no administrator's certificate
@@ -30,7 +30,7 @@ func AppointmentMessage(roster [32]byte, proposed uint64, c Certificate, sole bo
 // appointedAt is the time from which the life of an appointed certificate is counted. After an outage of months the log tells the time of before until an administrator confirms the
 // clocks, and custodians are the ones who make an administrator then. So a certificate may begin later than now: each of them has compared it with his own machine's clock before he signed.
 func (c Certificate) appointedAt(now Time) Time {
-	if begin := c.NotBefore.Add(grant.Backdate); begin.After(now) {
+	if begin := c.NotBefore.Add(warrant.Backdate); begin.After(now) {
 		return begin
 	}
 	return now

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"slices"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // Kind is "certificate" or "token".
@@ -37,11 +37,11 @@ func (c Certificate) valid(at Time) bool {
 	return c.RevokedAt == 0 && !at.After(c.End())
 }
 
-// RecordCertificate precedes the release of every client certificate. Its issuer has signed the grant for it.
+// RecordCertificate precedes the release of every client certificate. Its issuer has signed the warrant for it.
 type RecordCertificate struct {
-	Certificate Certificate     `cbor:"1,keyasint,omitzero"`
-	Signature   grant.Signature `cbor:"2,keyasint,omitzero"`
-	Returning   bool            `cbor:"3,keyasint,omitempty"` // the issuer says that it is the same holder as before, see Identity
+	Certificate Certificate       `cbor:"1,keyasint,omitzero"`
+	Signature   warrant.Signature `cbor:"2,keyasint,omitzero"`
+	Returning   bool              `cbor:"3,keyasint,omitempty"` // the issuer says that it is the same holder as before, see Identity
 }
 
 func (c RecordCertificate) holder(s *State) Actor {
@@ -63,8 +63,8 @@ func (c RecordCertificate) apply(x *execution) error {
 }
 
 // admit says why a certificate cannot be recorded, or a token with these terms.
-func (c RecordCertificate) admit(x *execution, token *grant.Terms) error {
-	if err := c.granted(x, token); err != nil {
+func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
+	if err := c.warranted(x, token); err != nil {
 		return err
 	}
 	if err := c.Certificate.recordable(x, x.state.now); err != nil {
@@ -73,9 +73,9 @@ func (c RecordCertificate) admit(x *execution, token *grant.Terms) error {
 	return c.checkHolder(x)
 }
 
-// granted: the issuer has signed for this certificate. Whoever proposes it, and whatever the leader says about its callers, counts for nothing. Only before the
+// warranted: the issuer has signed for this certificate. Whoever proposes it, and whatever the leader says about its callers, counts for nothing. Only before the
 // genesis, when no custodian could appoint anybody, the node that founded the cluster makes an administrator by itself.
-func (c RecordCertificate) granted(x *execution, token *grant.Terms) error {
+func (c RecordCertificate) warranted(x *execution, token *warrant.Terms) error {
 	if x.entry.Credential == (Credential{}) {
 		if _, mastered := x.state.Master(); mastered {
 			return refuse(CodeDenied, "a node makes administrators only until there is a master key; since then custodians appoint them with: conclave ceremony appoint")
@@ -83,7 +83,7 @@ func (c RecordCertificate) granted(x *execution, token *grant.Terms) error {
 		return nil
 	}
 	issuer, _ := x.state.Certificate(x.entry.Credential)
-	g := grant.Grant{
+	g := warrant.Warrant{
 		Issuer: string(ActorOf(x.state.cluster.ID, issuer.Role, issuer.Name)), Request: string(x.entry.RequestID), Role: string(c.Certificate.Role), Name: c.Certificate.Name,
 		Key: c.Certificate.Key, Life: c.Certificate.NotAfter.Sub(x.entry.RequestID.Second()), Returning: c.Returning, Token: token,
 	}
@@ -151,7 +151,7 @@ func (c Certificate) origin() string { return cmp.Or(c.Origin, c.Serial) }
 
 // forgetCertificates makes room. A certificate that is not recorded is nobody's, and an expired or revoked one already is; the
 // log keeps what became of it. While a revocation is not in force everywhere it stays, so that whoever asks for it again waits too. An administrator's stays until its
-// end: its grant has no age (see urgent), and what keeps that from being used again is the serial number. This runs only at the limit, because a look at all of them costs more
+// end: its warrant has no age (see urgent), and what keeps that from being used again is the serial number. This runs only at the limit, because a look at all of them costs more
 // than an entry should.
 func (x *execution) forgetCertificates() bool {
 	before := x.state.certificates.Len()

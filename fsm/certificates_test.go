@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // employed is a cluster in which alice has made erin an administrator for an hour, and the entry that did it.
@@ -16,7 +16,7 @@ func employed(t *testing.T) (*stage, fsm.Entry) {
 	s := cluster(t, true)
 	erin := certificate(fsm.RoleAdministrator, "erin", "e1", s.clock)
 	erin.NotAfter = s.clock.Add(time.Hour)
-	e := s.granted(fsm.Entry{RequestID: s.requestID()}, "a1", erin)
+	e := s.warranted(fsm.Entry{RequestID: s.requestID()}, "a1", erin)
 	if r, _ := s.applyEntry(e); r.Code != fsm.CodeOK {
 		t.Fatalf("%+v", r)
 	}
@@ -36,12 +36,12 @@ func (s *stage) refuses(what string, e fsm.Entry, codes ...fsm.Code) {
 func TestACertificateIsWhatItsIssuerSigned(t *testing.T) {
 	s := cluster(t, true)
 	s.must(fsm.RecordCertificate{Certificate: certificate(fsm.RoleUser, "bob", "b1", s.clock)})
-	good := s.granted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
+	good := s.warranted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
 	for what, change := range map[string]func(e *fsm.Entry, c *fsm.RecordCertificate){
 		"no signature":        func(_ *fsm.Entry, c *fsm.RecordCertificate) { c.Signature.Value = nil },
 		"another's signature": func(_ *fsm.Entry, c *fsm.RecordCertificate) { c.Signature.Value = sign("key of b1", []byte("x")) },
 		"another's signature, and key": func(e *fsm.Entry, c *fsm.RecordCertificate) {
-			g := grant.Grant{
+			g := warrant.Warrant{
 				Issuer: string(e.Actor), Request: string(e.RequestID), Role: string(c.Certificate.Role), Name: c.Certificate.Name, Key: c.Certificate.Key, Life: c.Certificate.NotAfter.Sub(e.RequestID.Second()),
 			}
 			c.Signature, _ = g.Sign(privateKey("key of b1")) // an Ed25519 key in memory always signs
@@ -74,12 +74,12 @@ func TestWhoMayIssue(t *testing.T) {
 	s := cluster(t, true)
 	s.must(fsm.RecordCertificate{Certificate: certificate(fsm.RoleUser, "bob", "b1", s.clock)})
 	for name, code := range map[string]fsm.Code{"bob": fsm.CodeOK, "eve": fsm.CodeDenied} {
-		e := s.granted(fsm.Entry{RequestID: s.requestID()}, "b1", certificate(fsm.RoleUser, name, "of "+name, s.clock))
+		e := s.warranted(fsm.Entry{RequestID: s.requestID()}, "b1", certificate(fsm.RoleUser, name, "of "+name, s.clock))
 		if r, _ := s.applyEntry(e); r.Code != code {
 			t.Errorf("bob issues for %s: %+v", name, r)
 		}
 	}
-	s.refuses("bob makes himself an administrator", s.granted(fsm.Entry{RequestID: s.requestID()}, "b1", certificate(fsm.RoleAdministrator, "bob", "b3", s.clock)), fsm.CodeDenied)
+	s.refuses("bob makes himself an administrator", s.warranted(fsm.Entry{RequestID: s.requestID()}, "b1", certificate(fsm.RoleAdministrator, "bob", "b3", s.clock)), fsm.CodeDenied)
 }
 
 // TestNobodyRenewsWithoutEnd: neither to have many certificates, nor to fill the log by revoking them again. Each certificate that an administrator issues counts for itself, so a name
@@ -90,7 +90,7 @@ func TestNobodyRenewsWithoutEnd(t *testing.T) {
 		s.must(fsm.RecordCertificate{Certificate: certificate(fsm.RoleUser, "bob", serial, s.clock)})
 	}
 	renewed := func(with, serial string) fsm.Entry {
-		return s.granted(fsm.Entry{RequestID: s.requestID()}, with, certificate(fsm.RoleUser, "bob", serial, s.clock))
+		return s.warranted(fsm.Entry{RequestID: s.requestID()}, with, certificate(fsm.RoleUser, "bob", serial, s.clock))
 	}
 	issued("b0")
 	with, next := "b0", 0
@@ -122,7 +122,7 @@ func TestNobodyRenewsWithoutEnd(t *testing.T) {
 	}
 }
 
-// A grant counts once. Whoever can propose has all of them, in the log.
+// A warrant counts once. Whoever can propose has all of them, in the log.
 
 func TestAGrantIsNotRepeatedByAnotherActor(t *testing.T) {
 	s, e := employed(t)
@@ -135,10 +135,10 @@ func TestAGrantIsNotRepeatedByAnotherActor(t *testing.T) {
 func TestAGrantEndsWithItsIssuer(t *testing.T) {
 	s := cluster(t, true)
 	s.must(fsm.RecordCertificate{Certificate: certificate(fsm.RoleAdministrator, "zoe", "f1", s.clock)})
-	late := s.granted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
+	late := s.warranted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
 	s.must(fsm.RevokeCertificates{Serial: "a1", Reason: "left"})
 	s.refuses("revoked", late, fsm.CodeDenied)
-	late = s.granted(fsm.Entry{RequestID: s.requestID()}, "f1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
+	late = s.warranted(fsm.Entry{RequestID: s.requestID()}, "f1", certificate(fsm.RoleAdministrator, "erin", "e1", s.clock))
 	s.clock = s.recorded("f1").NotAfter + 1
 	s.refuses("expired", late, fsm.CodeDenied)
 }
@@ -151,7 +151,7 @@ func TestAGrantEndsWithItsCertificate(t *testing.T) {
 	if r, events := s.applyEntry(e); !r.Repeat || len(events) > 0 || s.recorded("e1").RevokedAt == 0 {
 		t.Errorf("at once: %+v", r)
 	}
-	for range fsm.MaxUrgentRequests { // an administrator's grant has no age, but its request is forgotten
+	for range fsm.MaxUrgentRequests { // an administrator's warrant has no age, but its request is forgotten
 		s.must(fsm.RevokeCertificates{Serial: "e1", Reason: "left"})
 	}
 	s.refuses("when its request is forgotten", e, fsm.CodeExists)
@@ -169,7 +169,7 @@ func TestAGrantEndsWithItsCertificate(t *testing.T) {
 
 func TestAUsersGrantEndsAfterTenMinutes(t *testing.T) {
 	s := cluster(t, true)
-	e := s.granted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleUser, "bob", "b1", s.clock))
+	e := s.warranted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(fsm.RoleUser, "bob", "b1", s.clock))
 	s.clock = s.clock.Add(fsm.RequestHorizon + time.Millisecond)
 	s.refuses("held back", e, fsm.CodeRequestExpired)
 }

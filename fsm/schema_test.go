@@ -22,7 +22,7 @@ var (
 // TestTheSchemaIsThatOfItsLevel: a release without a field refuses entries and snapshots that have it. So nobody adds one without thinking of upgrades.
 func TestTheSchemaIsThatOfItsLevel(t *testing.T) {
 	own, _ := filepath.Glob("*.go")
-	below, _ := filepath.Glob("grant/*.go")
+	below, _ := filepath.Glob("warrant/*.go")
 	var lines []string
 	for _, file := range slices.DeleteFunc(append(own, below...), func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 		source, err := os.ReadFile(file)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // signs demands that each field of what people sign changes the message: one that does not can be changed after they have signed, or is among those that need no signature.
@@ -27,7 +27,7 @@ func TestPeopleSignEveryField(t *testing.T) {
 	signs(t, nil, func(c Custodian) []byte { return roster(Roster{Custodians: []Custodian{c}}) })
 	signs(t, nil, func(n RosterNode) []byte { return roster(Roster{Nodes: []RosterNode{n}}) })
 	signs(t, []string{"Signatures"}, EpochMessage)
-	signs(t, nil, func(terms grant.Terms) []byte { serial := grant.Grant{Token: &terms}.Serial(); return serial[:] })
+	signs(t, nil, func(terms warrant.Terms) []byte { serial := warrant.Warrant{Token: &terms}.Serial(); return serial[:] })
 	// The rest of a certificate's record is written when it comes into force.
 	appointed := func(c Certificate) []byte { return AppointmentMessage([32]byte{}, 1, c, false) }
 	signs(t, []string{"IssuedAt", "RevokedAt", "Reason", "By", "With", "Origin", "Token"}, appointed) // one with a Token is refused

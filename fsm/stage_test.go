@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // stage is a machine with a clock, and deterministic people, nodes and ids to play on it.
@@ -54,7 +54,7 @@ func (s *stage) applyEntry(e fsm.Entry) (fsm.Result, []fsm.Event) {
 	switch c := e.Command.(type) {
 	case fsm.RecordCertificate:
 		if _, mastered := s.m.State().Master(); mastered && c.Signature.Key == nil {
-			e = s.granted(e, "a1", c.Certificate)
+			e = s.warranted(e, "a1", c.Certificate)
 		}
 	case fsm.RevokeCertificates:
 		c.Serial = cmp.Or(s.serials[c.Serial], c.Serial)
@@ -64,13 +64,13 @@ func (s *stage) applyEntry(e fsm.Entry) (fsm.Result, []fsm.Event) {
 	return s.applyBytes(encode(s.t, e))
 }
 
-// granted is the entry by which the holder of a recorded certificate issues another, with his signature.
-func (s *stage) granted(e fsm.Entry, issuer string, c fsm.Certificate) fsm.Entry {
+// warranted is the entry by which the holder of a recorded certificate issues another, with his signature.
+func (s *stage) warranted(e fsm.Entry, issuer string, c fsm.Certificate) fsm.Entry {
 	s.t.Helper()
 	by := s.recorded(issuer)
 	e.Credential, e.Actor = by.Credential, fsm.Actor("spiffe://"+clusterID+"/"+string(by.Role)+"/"+by.Name)
 	asked, _ := e.Command.(fsm.RecordCertificate)
-	g := grant.Grant{Returning: asked.Returning, Issuer: string(e.Actor), Request: string(e.RequestID), Role: string(c.Role), Name: c.Name, Key: c.Key, Life: c.NotAfter.Sub(e.RequestID.Second())}
+	g := warrant.Warrant{Returning: asked.Returning, Issuer: string(e.Actor), Request: string(e.RequestID), Role: string(c.Role), Name: c.Name, Key: c.Key, Life: c.NotAfter.Sub(e.RequestID.Second())}
 	signature, err := g.Sign(privateKey("key of " + issuer))
 	if err != nil {
 		s.t.Fatal(err)

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // Token is what an API token has beyond a Certificate. Both stand in one table, so whatever ends somebody's certificates ends his tokens too.
 // Serial is the token's id, Key the hash of its secret, and NotAfter the end beyond which nobody renews it.
 type Token struct {
-	Terms   grant.Terms `cbor:"1,keyasint,omitzero"`
-	Expires Time        `cbor:"2,keyasint,omitempty"` // unless it is renewed
+	Terms   warrant.Terms `cbor:"1,keyasint,omitzero"`
+	Expires Time          `cbor:"2,keyasint,omitempty"` // unless it is renewed
 }
 
 const (
@@ -22,10 +22,10 @@ const (
 	maxTokenTerms         = 16 // networks, and keys: every request looks through them
 )
 
-// CreateToken records an API token. An administrator has signed the grant for it with the key of a certificate.
+// CreateToken records an API token. An administrator has signed the warrant for it with the key of a certificate.
 type CreateToken struct {
 	Record RecordCertificate `cbor:"1,keyasint,omitzero"`
-	Terms  grant.Terms       `cbor:"2,keyasint,omitzero"`
+	Terms  warrant.Terms     `cbor:"2,keyasint,omitzero"`
 }
 
 func (c CreateToken) grows(s *State) bool { return c.Record.grows(s) }

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // tokenOrder is alice's signed order for a token of erin.
-func (s *stage) tokenOrder(role fsm.Role, life time.Duration, terms grant.Terms) (fsm.Entry, fsm.Certificate) {
-	e := s.granted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(role, "erin", "unused", s.clock))
-	g := grant.Grant{Issuer: string(e.Actor), Request: string(e.RequestID), Role: string(role), Name: "erin", Key: fingerprint("secret"), Life: life, Token: &terms}
+func (s *stage) tokenOrder(role fsm.Role, life time.Duration, terms warrant.Terms) (fsm.Entry, fsm.Certificate) {
+	e := s.warranted(fsm.Entry{RequestID: s.requestID()}, "a1", certificate(role, "erin", "unused", s.clock))
+	g := warrant.Warrant{Issuer: string(e.Actor), Request: string(e.RequestID), Role: string(role), Name: "erin", Key: fingerprint("secret"), Life: life, Token: &terms}
 	signature, _ := g.Sign(privateKey("key of a1"))
 	serial := g.Serial()
 	token := fsm.Certificate{
@@ -24,7 +24,7 @@ func (s *stage) tokenOrder(role fsm.Role, life time.Duration, terms grant.Terms)
 
 // token makes one that lasts for an hour, and three at most. The function applies a command as its holder.
 func (s *stage) token(role fsm.Role) (string, func(fsm.Command) (fsm.Code, int)) {
-	e, token := s.tokenOrder(role, 3*time.Hour, grant.Terms{TTL: time.Hour, Networks: []string{"10.0.0.0/8"}})
+	e, token := s.tokenOrder(role, 3*time.Hour, warrant.Terms{TTL: time.Hour, Networks: []string{"10.0.0.0/8"}})
 	if r, _ := s.applyEntry(e); r.Code != fsm.CodeOK {
 		s.t.Fatalf("%+v", r)
 	}
@@ -37,7 +37,7 @@ func (s *stage) token(role fsm.Role) (string, func(fsm.Command) (fsm.Code, int))
 // TestATokenIsWhatItsIssuerSigned: no node widens it on the way, or makes a certificate of it.
 func TestATokenIsWhatItsIssuerSigned(t *testing.T) {
 	s := cluster(t, true)
-	good, _ := s.tokenOrder(fsm.RoleUser, 3*time.Hour, grant.Terms{TTL: time.Hour, Networks: []string{"10.0.0.0/8"}, Keys: []string{"k"}, ClientKey: [32]byte{1}})
+	good, _ := s.tokenOrder(fsm.RoleUser, 3*time.Hour, warrant.Terms{TTL: time.Hour, Networks: []string{"10.0.0.0/8"}, Keys: []string{"k"}, ClientKey: [32]byte{1}})
 	for what, change := range map[string]func(c fsm.CreateToken) fsm.Command{
 		"a longer ttl":    func(c fsm.CreateToken) fsm.Command { c.Terms.TTL++; return c },
 		"from anywhere":   func(c fsm.CreateToken) fsm.Command { c.Terms.Networks = nil; return c },
@@ -55,13 +55,13 @@ func TestATokenIsWhatItsIssuerSigned(t *testing.T) {
 	}
 	for what, test := range map[string]struct {
 		role  fsm.Role
-		terms grant.Terms
+		terms warrant.Terms
 	}{
-		"a second":                {fsm.RoleUser, grant.Terms{TTL: time.Second}},
-		"an administrator's week": {fsm.RoleAdministrator, grant.Terms{TTL: time.Hour}},
-		"an auditor's keys":       {fsm.RoleAuditor, grant.Terms{TTL: time.Hour, Keys: []string{"k"}}},
-		"an empty name of a key":  {fsm.RoleUser, grant.Terms{TTL: time.Hour, Keys: []string{""}}},
-		"too many networks":       {fsm.RoleUser, grant.Terms{TTL: time.Hour, Networks: make([]string, 17)}},
+		"a second":                {fsm.RoleUser, warrant.Terms{TTL: time.Second}},
+		"an administrator's week": {fsm.RoleAdministrator, warrant.Terms{TTL: time.Hour}},
+		"an auditor's keys":       {fsm.RoleAuditor, warrant.Terms{TTL: time.Hour, Keys: []string{"k"}}},
+		"an empty name of a key":  {fsm.RoleUser, warrant.Terms{TTL: time.Hour, Keys: []string{""}}},
+		"too many networks":       {fsm.RoleUser, warrant.Terms{TTL: time.Hour, Networks: make([]string, 17)}},
 	} {
 		e, _ := s.tokenOrder(test.role, 7*24*time.Hour, test.terms)
 		s.refuses(what, e, fsm.CodeInvalid)
@@ -139,10 +139,10 @@ func TestARestoreRevokesTokensAgain(t *testing.T) {
 }
 
 func FuzzParseToken(f *testing.F) {
-	secret, _ := grant.NewSecret()
-	f.Add(grant.FormatToken(secret[:32], secret, false))
+	secret, _ := warrant.NewSecret()
+	f.Add(warrant.FormatToken(secret[:32], secret, false))
 	f.Fuzz(func(t *testing.T, text string) {
-		if id, _, err := grant.ParseToken(text); err == nil && (len(text) != 101 || text[4:36] != id) {
+		if id, _, err := warrant.ParseToken(text); err == nil && (len(text) != 101 || text[4:36] != id) {
 			t.Errorf("%q has the id %q", text, id)
 		}
 	})

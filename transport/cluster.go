@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -60,7 +60,7 @@ func (s clusterServer) IssueCertificate(ctx context.Context, r *vaultpb.IssueCer
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssueCertificateReply, error) {
 		cert, rec, index, err := s.vault.Members.IssueCertificate(ctx, c, fsm.RequestID(r.GetRequestId()), members.CertificateRequest{
 			Role: fsm.Role(r.GetRole()), Name: r.GetName(), CSR: r.GetCsr(), Life: duration(r.GetTtl()), Returning: r.GetReturning(),
-			Signature: grant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
+			Signature: warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
 		})
 		if err != nil {
 			return nil, err

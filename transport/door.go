@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -105,7 +105,7 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 	if err != nil {
 		return d.explain(err)
 	}
-	if grant.LooksLikeToken(r.subject) { // a refusal would put it into the logs
+	if warrant.LooksLikeToken(r.subject) { // a refusal would put it into the logs
 		return d.explain(fmt.Errorf("%w: an API token stands where a name belongs", control.ErrInvalid))
 	}
 	r.visitor.settle(ctx, d.current)

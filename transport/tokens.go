@@ -10,23 +10,23 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // authorizationKey is the header, or the key of gRPC's metadata, that carries an API token: "Bearer cvt_…" (RFC 6750).
-// With "Proof ID" the secret stays with the client, whose handshake has proved it: see grant.TokenKey.
+// With "Proof ID" the secret stays with the client, whose handshake has proved it: see warrant.TokenKey.
 const authorizationKey = "authorization"
 
 // bearer is who makes a request that has this header. The token alone says who: a bad one never falls back to the connection's certificate.
 func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
 	b := &visitor{CommonAuthInfo: v.CommonAuthInfo, door: v.door, remote: v.remote, address: v.address, proved: v.proved, clock: v.clock, conn: v.conn, exit: v.exit}
 	scheme, text, _ := strings.Cut(header[0], " ")
-	id, hash, err := grant.ParseToken(strings.TrimSpace(text))
+	id, hash, err := warrant.ParseToken(strings.TrimSpace(text))
 	switch {
-	case len(header) == 1 && scheme == "Proof" && grant.IsTokenID(text):
+	case len(header) == 1 && scheme == "Proof" && warrant.IsTokenID(text):
 		b.serial, b.secret = text, &b.proved
 		b.findToken(s)
 	case len(header) > 1 || !strings.EqualFold(scheme, "Bearer"):
@@ -81,16 +81,16 @@ func (v *visitor) settle(ctx context.Context, current func(context.Context) (*fs
 // CreateToken implements vaultpb.ClusterServer.
 func (s clusterServer) CreateToken(ctx context.Context, r *vaultpb.CreateTokenRequest) (*vaultpb.TokenReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.TokenReply, error) {
-		g := grant.Grant{
+		g := warrant.Warrant{
 			Request: r.GetRequestId(), Role: r.GetRole(), Name: r.GetName(), Life: duration(r.GetMaxTtl()), Returning: r.GetReturning(),
-			Token: &grant.Terms{TTL: duration(r.GetTtl()), Networks: r.GetNetworks(), Keys: r.GetKeys()},
+			Token: &warrant.Terms{TTL: duration(r.GetTtl()), Networks: r.GetNetworks(), Keys: r.GetKeys()},
 		}
 		for into, hash := range map[*[32]byte][]byte{&g.Key: r.GetSecretSha256(), &g.Token.ClientKey: r.GetClientKeySha256()} {
 			if copy(into[:], hash); len(hash) != 0 && len(hash) != len(into) {
 				return nil, fmt.Errorf("%w: a SHA-256 hash has 32 bytes, and not %d", control.ErrInvalid, len(hash))
 			}
 		}
-		return tokenReply(s.vault.Members.CreateToken(ctx, c, g, grant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()}))
+		return tokenReply(s.vault.Members.CreateToken(ctx, c, g, warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()}))
 	})
 }
 

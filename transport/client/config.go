@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // Defaults and limits of Config.
@@ -137,7 +137,7 @@ func (c Config) validate() error {
 			return err
 		}
 	}
-	if _, _, err := grant.ParseToken(c.APIToken); c.APIToken != "" && err != nil {
+	if _, _, err := warrant.ParseToken(c.APIToken); c.APIToken != "" && err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if c.Timeout < 0 || c.AttemptTimeout < 0 {

@@ -40,7 +40,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	}
 	demanding := c.demanding(ctx, method)
 	err = c.renewing(ctx, func(by *caller) error {
-		signed, err := by.granted(request, id)
+		signed, err := by.warranted(request, id)
 		if err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -29,17 +29,17 @@ const (
 // NewToken makes an API token and returns its text, which nobody can get again. The secret is made here; the cluster gets its hash.
 // The caller is an administrator with a certificate.
 func (c *Client) NewToken(ctx context.Context, r *vaultpb.CreateTokenRequest) (token string, record *vaultpb.TokenReply, err error) {
-	secret, hash := grant.NewSecret()
+	secret, hash := warrant.NewSecret()
 	r = proto.CloneOf(r)
 	r.SecretSha256 = hash[:]
 	if record, err = c.CreateToken(ctx, r); err != nil {
 		return "", nil, err
 	}
-	return grant.FormatToken(record.GetToken().GetId(), secret, len(r.GetClientKeySha256()) > 0), record, nil
+	return warrant.FormatToken(record.GetToken().GetId(), secret, len(r.GetClientKeySha256()) > 0), record, nil
 }
 
-// grantToken returns a copy of the request with its defaults filled in, signed with the caller's key.
-func (c Config) grantToken(asked *vaultpb.CreateTokenRequest, id string) (any, error) {
+// warrantToken returns a copy of the request with its defaults filled in, signed with the caller's key.
+func (c Config) warrantToken(asked *vaultpb.CreateTokenRequest, id string) (any, error) {
 	leaf, _, err := c.own()
 	if err != nil {
 		return nil, err
@@ -58,9 +58,9 @@ func (c Config) grantToken(asked *vaultpb.CreateTokenRequest, id string) (any, e
 	if r.MaxTtl == nil {
 		r.MaxTtl = r.GetTtl()
 	}
-	g := grant.Grant{
+	g := warrant.Warrant{
 		Issuer: leaf.URIs[0].String(), Request: id, Role: r.GetRole(), Name: r.GetName(), Life: r.GetMaxTtl().AsDuration(), Returning: r.GetReturning(),
-		Token: &grant.Terms{TTL: r.GetTtl().AsDuration(), Networks: r.GetNetworks(), Keys: r.GetKeys()},
+		Token: &warrant.Terms{TTL: r.GetTtl().AsDuration(), Networks: r.GetNetworks(), Keys: r.GetKeys()},
 	}
 	copy(g.Key[:], r.GetSecretSha256())
 	copy(g.Token.ClientKey[:], r.GetClientKeySha256())
@@ -74,7 +74,7 @@ func (c Config) grantToken(asked *vaultpb.CreateTokenRequest, id string) (any, e
 
 // LoadToken fills APIToken from a file. A client that was made so reads the file again when its token is refused.
 func (c *Config) LoadToken(file string) error {
-	if _, _, err := grant.ParseToken(file); err == nil { // the error of os.Open would show it
+	if _, _, err := warrant.ParseToken(file); err == nil { // the error of os.Open would show it
 		return fmt.Errorf("%w: a token was given where the name of its file belongs", ErrConfig)
 	}
 	f, err := os.Open(file)
@@ -85,7 +85,7 @@ func (c *Config) LoadToken(file string) error {
 	text, err := io.ReadAll(io.LimitReader(f, 1<<10))
 	token := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
 	if err == nil {
-		_, _, err = grant.ParseToken(token)
+		_, _, err = warrant.ParseToken(token)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrConfig, file, err)
@@ -97,7 +97,7 @@ func (c *Config) LoadToken(file string) error {
 // showToken returns what the handshake shows, and what each call carries. A token that is not bound is proved by the handshake and never sent: a machine that has left
 // the cluster can pass for a node until its certificate ends, and must learn nothing.
 func (c Config) showToken() (tls.Certificate, bearer, error) {
-	id, key := grant.TokenKey(c.APIToken)
+	id, key := warrant.TokenKey(c.APIToken)
 	if key == nil {
 		return c.Certificate, bearer{"authorization": "Bearer " + c.APIToken}, nil
 	}

@@ -6656,7 +6656,7 @@ type IssueCertificateRequest struct {
 	// Whole seconds, counted from the time in the request id; at most 398 days, and of one's own for a user as long as the present one was. Where there is none
 	// the Go client takes 90 days, and of one's own the present one's.
 	Ttl *durationpb.Duration `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The caller's signature, by the private key of his own certificate, over what is asked for (fsm/grant says its form). The Go client makes it.
+	// The caller's signature, by the private key of his own certificate, over what is asked for (fsm/warrant says its form). The Go client makes it.
 	SigningKey []byte `protobuf:"bytes,6,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // DER SubjectPublicKeyInfo of that key
 	Signature  []byte `protobuf:"bytes,7,opt,name=signature,proto3" json:"signature,omitempty"`                     // Ed25519, or ECDSA as r and s in the curve's size, one after the other
 	// The holder is the one that this role and name had before. Demanded where none of his certificates is valid any more: names are not given to others.
@@ -7206,7 +7206,7 @@ type CreateTokenRequest struct {
 	Keys            []string               `protobuf:"bytes,7,rep,name=keys,proto3" json:"keys,omitempty"`                                                // at most 16 names: a user's token reaches no other key; none: all that its holder may use
 	ClientKeySha256 []byte                 `protobuf:"bytes,8,opt,name=client_key_sha256,json=clientKeySha256,proto3" json:"client_key_sha256,omitempty"` // of the SubjectPublicKeyInfo that the TLS handshake must prove; empty: none
 	Returning       bool                   `protobuf:"varint,9,opt,name=returning,proto3" json:"returning,omitempty"`                                     // as in IssueCertificateRequest, like signing_key and signature
-	SecretSha256    []byte                 `protobuf:"bytes,10,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"`           // fsm/grant says how it is made
+	SecretSha256    []byte                 `protobuf:"bytes,10,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"`           // fsm/warrant says how it is made
 	SigningKey      []byte                 `protobuf:"bytes,11,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
 	Signature       []byte                 `protobuf:"bytes,12,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields   protoimpl.UnknownFields

@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -23,10 +23,10 @@ import (
 type CertificateRequest struct {
 	Role      fsm.Role
 	Name      string
-	CSR       []byte          // DER, PKCS #10
-	Life      time.Duration   // whole seconds, from that in the request's id on
-	Returning bool            // see fsm.Identity
-	Signature grant.Signature // the caller's, over the grant that says all this: every replica verifies it
+	CSR       []byte            // DER, PKCS #10
+	Life      time.Duration     // whole seconds, from that in the request's id on
+	Returning bool              // see fsm.Identity
+	Signature warrant.Signature // the caller's, over the warrant that says all this: every replica verifies it
 }
 
 // IssueCertificate makes a client's certificate: for administrators any, for everybody else of their own role and name. It is recorded before it is released. Its serial and its
@@ -49,7 +49,7 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 			return none(err)
 		}
 	}
-	g := grant.Grant{Issuer: string(c.ID), Request: string(id), Role: string(q.Role), Name: q.Name, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo), Life: q.Life, Returning: q.Returning}
+	g := warrant.Warrant{Issuer: string(c.ID), Request: string(id), Role: string(q.Role), Name: q.Name, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo), Life: q.Life, Returning: q.Returning}
 	begin := id.Second().Time()
 	cert, err := pki.NewClient(pki.ID{Cluster: s.ClusterID(), Role: string(q.Role), Name: q.Name}, r.PublicKey, g.Serial(), q.Life, begin)
 	if err != nil {
@@ -67,7 +67,7 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 // renewable: a user gets no longer certificate than the present one by asking: how long was an administrator's decision.
 func renewable(s *fsm.State, c policy.Principal, asked time.Duration) error {
 	rec, _ := s.Certificate(c.Credential)
-	was := grant.LifeOf(rec.NotBefore.Time(), rec.NotAfter.Time())
+	was := warrant.LifeOf(rec.NotBefore.Time(), rec.NotAfter.Time())
 	if asked > was && c.ID.Role() != fsm.RoleAdministrator {
 		return fmt.Errorf("%w: you asked for %s, but the present certificate was for %s; only an administrator can issue a longer one (conclave pki issue)", policy.ErrDenied, asked, was)
 	}
@@ -136,7 +136,7 @@ func (k *Keeper) Appoint(ctx context.Context, c policy.Principal, id fsm.Request
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	life = cmp.Or(life, grant.DefaultLife)
+	life = cmp.Or(life, warrant.DefaultLife)
 	r, err := checkIssue(fsm.RoleAdministrator, name, csr, life)
 	if err != nil {
 		return fsm.Ceremony{}, 0, err

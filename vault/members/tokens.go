@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// CreateToken records the API token that the caller has signed a grant for. Issuer is filled in here. The secret stays with the caller.
-func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g grant.Grant, signature grant.Signature) (fsm.Certificate, uint64, error) {
+// CreateToken records the API token that the caller has signed a warrant for. Issuer is filled in here. The secret stays with the caller.
+func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature) (fsm.Certificate, uint64, error) {
 	for _, network := range g.Token.Networks {
 		if p, err := netip.ParsePrefix(network); err != nil || p != p.Masked() || p.Addr().Is4In6() {
 			return fsm.Certificate{}, 0, fmt.Errorf("%w: %.60q is not a network; write 10.1.0.0/16, or 10.1.2.3/32 for one machine", control.ErrInvalid, network)

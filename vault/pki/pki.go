@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 )
 
@@ -162,7 +162,7 @@ func template(now time.Time, life time.Duration) (*x509.Certificate, error) {
 func newTemplate(serial [16]byte, now time.Time, life time.Duration) *x509.Certificate {
 	serial[0] = serial[0]&0x7f | 0x40 // positive, and always sixteen bytes long
 	now = now.UTC().Truncate(time.Second)
-	return &x509.Certificate{SerialNumber: new(big.Int).SetBytes(serial[:]), NotBefore: now.Add(-grant.Backdate), NotAfter: now.Add(life)}
+	return &x509.Certificate{SerialNumber: new(big.Int).SetBytes(serial[:]), NotBefore: now.Add(-warrant.Backdate), NotAfter: now.Add(life)}
 }
 
 // Serial is the serial number as the state machine keeps it.

@@ -18,7 +18,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -187,7 +187,7 @@ func (c *Cluster) Issue(role fsm.Role, name string, life, over time.Duration) tl
 	id, key := Request(), NewKey(c.t)
 	public, err := x509.MarshalPKIXPublicKey(key.Public())
 	c.must(err)
-	g := grant.Grant{Issuer: string(c.Admin.ID), Request: string(id), Role: string(role), Name: name, Key: sha256.Sum256(public), Life: life, Returning: true}
+	g := warrant.Warrant{Issuer: string(c.Admin.ID), Request: string(id), Role: string(role), Name: name, Key: sha256.Sum256(public), Life: life, Returning: true}
 	signature, err := g.Sign(c.AdminCertificate.PrivateKey)
 	c.must(err)
 	cert, err := pki.NewClient(pki.ID{Cluster: c.ID, Role: string(role), Name: name}, key.Public(), g.Serial(), over+life, id.Second().Time().Add(-over))

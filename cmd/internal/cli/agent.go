@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/agent"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -124,7 +124,7 @@ func renewOwn(e *Env, cmd *cobra.Command, c *client.Client) (life time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	life = grant.LifeOf(leaf.NotBefore, leaf.NotAfter)
+	life = warrant.LifeOf(leaf.NotBefore, leaf.NotAfter)
 	quiet := *e
 	quiet.deps.Stdout = io.Discard
 	return life, renew(&quiet, cmd, renewal{within: durationpb.New(life * 2 / 3)})

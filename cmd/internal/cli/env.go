@@ -26,7 +26,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/manual"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/pki"
@@ -459,7 +459,7 @@ func holdsSecret(path string) bool {
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, 64))
 	defer clear(head)
-	return grant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
+	return warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
 		return bytes.Contains(head, []byte(mark))
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -113,10 +113,10 @@ func tokenList(e *Env) *cobra.Command {
 
 // tokenID takes an id, or a whole token that somebody found. Anything else is not sent or shown, since it may be a secret.
 func tokenID(arg string) (string, error) {
-	if id, _, err := grant.ParseToken(arg); err == nil {
+	if id, _, err := warrant.ParseToken(arg); err == nil {
 		return id, nil
 	}
-	if !grant.IsTokenID(arg) {
+	if !warrant.IsTokenID(arg) {
 		return "", badArgument("a token's id has 32 hex digits; in the token it follows cvt_", "conclave token list")
 	}
 	return arg, nil

@@ -20,7 +20,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -119,7 +119,7 @@ func (f appointment) agree(ctx context.Context) (*vaultpb.Ceremony, error) {
 }
 
 func (f appointment) question(open *vaultpb.Ceremony) string {
-	life := cmp.Or(f.who.Life, grant.DefaultLife)
+	life := cmp.Or(f.who.Life, warrant.DefaultLife)
 	until := f.o.Now().Add(life)
 	signed := "nobody"
 	if open != nil {
@@ -149,7 +149,7 @@ func lifeOf(open *vaultpb.Ceremony) int {
 
 const (
 	day       = 24 * time.Hour
-	usualDays = int(grant.DefaultLife / day)
+	usualDays = int(warrant.DefaultLife / day)
 	// clockGrace is how far a custodian's clock may be behind the nodes'.
 	clockGrace = time.Hour
 )
@@ -196,7 +196,7 @@ func (f appointment) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 		return nil, fmt.Errorf("proposing the administrator: %w", err)
 	}
 	record := reply.GetCeremony().GetAppointment().GetRecord()
-	if life := record.GetNotAfter().AsTime().Sub(record.GetNotBefore().AsTime()); life > cmp.Or(f.who.Life, grant.DefaultLife)+day {
+	if life := record.GetNotAfter().AsTime().Sub(record.GetNotBefore().AsTime()); life > cmp.Or(f.who.Life, warrant.DefaultLife)+day {
 		return nil, fmt.Errorf("%w: ceremony %s appoints %s for %d days, which is longer than you asked for", ErrShown, reply.GetCeremony().GetId(), f.who.Name, int(life/day))
 	}
 	return reply.GetCeremony(), nil

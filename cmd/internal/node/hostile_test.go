@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -243,7 +243,7 @@ func TestANodeMakesNobodyAnAdministrator(t *testing.T) {
 		}
 		for what, e := range map[string]fsm.Entry{
 			"unsigned": change(used, func(e *fsm.Entry, c *fsm.RecordCertificate) {
-				e.RequestID, c.Certificate, c.Signature = request(), w.forged(), grant.Signature{}
+				e.RequestID, c.Certificate, c.Signature = request(), w.forged(), warrant.Signature{}
 			}),
 			"unsigned, as the node itself": {
 				Actor: fsm.ActorOf(w.clusterID(), fsm.RoleNode, string(stolen.id)), RequestID: request(), Command: fsm.RecordCertificate{Certificate: w.forged()},

@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -56,9 +56,9 @@ func (w *world) asks(by policy.Principal, id fsm.RequestID, role fsm.Role, name 
 }
 
 // grant is what somebody signs for a certificate.
-func (w *world) grant(by policy.Principal, id fsm.RequestID, role fsm.Role, name string, key fsm.Fingerprint, life time.Duration) (grant.Grant, grant.Signature) {
+func (w *world) grant(by policy.Principal, id fsm.RequestID, role fsm.Role, name string, key fsm.Fingerprint, life time.Duration) (warrant.Warrant, warrant.Signature) {
 	w.t.Helper()
-	g := grant.Grant{Issuer: string(by.ID), Request: string(id), Role: string(role), Name: name, Key: key, Life: life, Returning: true}
+	g := warrant.Warrant{Issuer: string(by.ID), Request: string(id), Role: string(role), Name: name, Key: key, Life: life, Returning: true}
 	signature, err := g.Sign(w.key(by))
 	w.must(err)
 	return g, signature
@@ -511,7 +511,7 @@ func TestEverybodyRenewsTheirOwn(t *testing.T) {
 			return record, err
 		}
 		got, err := renew(fsm.RoleUser, "bob", time.Hour)
-		if err != nil || got.Role != fsm.RoleUser || got.Name != "bob" || grant.LifeOf(got.NotBefore.Time(), got.NotAfter.Time()) != time.Hour {
+		if err != nil || got.Role != fsm.RoleUser || got.Name != "bob" || warrant.LifeOf(got.NotBefore.Time(), got.NotAfter.Time()) != time.Hour {
 			t.Errorf("renewed: %+v, %v", got, err)
 		}
 		for what, err := range map[string]error{

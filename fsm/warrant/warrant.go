@@ -1,8 +1,8 @@
-// Package grant is the signed word of whoever issues a client's certificate or API token. Programs of clients sign it, and every replica of the state
+// Package warrant is the signed word of whoever issues a client's certificate or API token. Programs of clients sign it, and every replica of the state
 // machine verifies it: so no node can make anybody an administrator, whatever it says about its callers.
 //
-// It is a leaf: state machine and client share it. What a grant allows is the state machine's affair.
-package grant
+// It is a leaf: state machine and client share it. What a warrant allows is the state machine's affair.
+package warrant
 
 import (
 	"crypto"
@@ -23,11 +23,11 @@ import (
 	"time"
 )
 
-// ErrKey: a private key cannot sign a grant.
+// ErrKey: a private key cannot sign a warrant.
 var ErrKey = errors.New("the private key of your certificate cannot sign")
 
-// Grant says which certificate may be recorded, once. The request's id makes it another one each time.
-type Grant struct {
+// Warrant says which certificate may be recorded, once. The request's id makes it another one each time.
+type Warrant struct {
 	Issuer  string        // spiffe://CLUSTER/ROLE/NAME, as the issuer's own certificate has it
 	Request string        // id of the request that asks for the certificate: a UUIDv7
 	Role    string        // of the new certificate, like Name and Key
@@ -36,7 +36,7 @@ type Grant struct {
 	Life    time.Duration // in whole seconds, from the second in the request's id on
 	// Returning says that the holder had certificates before, and none of them is valid any more.
 	Returning bool
-	// Token is set if the grant is for an API token. Key is the hash of its secret then, and Life the longest that it can last.
+	// Token is set if the warrant is for an API token. Key is the hash of its secret then, and Life the longest that it can last.
 	Token *Terms
 }
 
@@ -49,25 +49,25 @@ const Backdate = 5 * time.Minute
 // LifeOf is how long a certificate with these dates was asked for.
 func LifeOf(notBefore, notAfter time.Time) time.Duration { return notAfter.Sub(notBefore) - Backdate }
 
-// Signature is a grant's, with the key that made it.
+// Signature is a warrant's, with the key that made it.
 type Signature struct {
 	Key   []byte `cbor:"1,keyasint,omitempty"` // DER SubjectPublicKeyInfo
 	Value []byte `cbor:"2,keyasint,omitempty"` // Ed25519, or ECDSA as r and s in the curve's size, one after the other
 }
 
-// message is each field in text behind its length in four bytes: no two grants have the same.
-func (g Grant) message() []byte {
+// message is each field in text behind its length in four bytes: no two warrants have the same.
+func (g Warrant) message() []byte {
 	var m []byte
 	for _, field := range append([]string{
-		"conclave/v1/grant", g.Issuer, g.Request, g.Role, g.Name, hex.EncodeToString(g.Key[:]), strconv.FormatInt(g.Life.Milliseconds(), 10), strconv.FormatBool(g.Returning),
+		"conclave/v1/warrant", g.Issuer, g.Request, g.Role, g.Name, hex.EncodeToString(g.Key[:]), strconv.FormatInt(g.Life.Milliseconds(), 10), strconv.FormatBool(g.Returning),
 	}, g.Token.fields()...) {
 		m = append(binary.BigEndian.AppendUint32(m, uint32(len(field))), field...)
 	}
 	return m
 }
 
-// Serial is the serial number of the one certificate that a grant is good for. It is positive, and always sixteen bytes long.
-func (g Grant) Serial() [16]byte {
+// Serial is the serial number of the one certificate that a warrant is good for. It is positive, and always sixteen bytes long.
+func (g Warrant) Serial() [16]byte {
 	sum := sha256.Sum256(g.message())
 	sum[0] = sum[0]&0x7f | 0x40
 	return [16]byte(sum[:16])
@@ -102,7 +102,7 @@ func schemeOf(spki []byte) (scheme, []byte, bool) {
 }
 
 // Sign signs with the private key of the issuer's certificate, which may be in a device. ErrKey if it cannot.
-func (g Grant) Sign(private crypto.PrivateKey) (Signature, error) {
+func (g Warrant) Sign(private crypto.PrivateKey) (Signature, error) {
 	key, ok := private.(crypto.Signer)
 	if !ok {
 		return Signature{}, fmt.Errorf("%w: it is a %T", ErrKey, private)
@@ -128,7 +128,7 @@ func (g Grant) Sign(private crypto.PrivateKey) (Signature, error) {
 }
 
 // Signs reports whether the signature is one of g by its Key. Whose key that is, the caller must know.
-func (s Signature) Signs(g Grant) bool {
+func (s Signature) Signs(g Warrant) bool {
 	by, key, ok := schemeOf(s.Key)
 	if !ok {
 		return false

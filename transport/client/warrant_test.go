@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -44,7 +44,7 @@ func TestARequestForACertificateIsSigned(t *testing.T) {
 		role, name string
 		life       time.Duration
 	}{
-		"a user's":       {c.AdminCertificate, &vaultpb.IssueCertificateRequest{Role: "user", Name: "bob", Csr: csr}, "user", "bob", grant.DefaultLife},
+		"a user's":       {c.AdminCertificate, &vaultpb.IssueCertificateRequest{Role: "user", Name: "bob", Csr: csr}, "user", "bob", warrant.DefaultLife},
 		"one's own":      {eve, &vaultpb.IssueCertificateRequest{Csr: csr}, "user", "eve", time.Hour},
 		"one's own role": {eve, &vaultpb.IssueCertificateRequest{Role: "user", Name: "eve", Csr: csr}, "user", "eve", time.Hour},
 	} {
@@ -54,7 +54,7 @@ func TestARequestForACertificateIsSigned(t *testing.T) {
 			continue
 		}
 		got := reply.GetRecord()
-		if life := grant.LifeOf(got.GetNotBefore().AsTime(), got.GetNotAfter().AsTime()); got.GetRole() != want.role || got.GetName() != want.name || life != want.life {
+		if life := warrant.LifeOf(got.GetNotBefore().AsTime(), got.GetNotAfter().AsTime()); got.GetRole() != want.role || got.GetName() != want.name || life != want.life {
 			t.Errorf("%s is for %s, %v", what, life, got)
 		}
 	}

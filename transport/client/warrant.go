@@ -8,20 +8,20 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// granted returns args, or, if it asks for a certificate or a token, a copy that the caller's private key has signed: no node issues one on its own word. Where
+// warranted returns args, or, if it asks for a certificate or a token, a copy that the caller's private key has signed: no node issues one on its own word. Where
 // role and name are empty they are the caller's. Without a life it is the usual one, and for the caller's own as long as the present one was. Without a
 // certificate nothing is signed: every node refuses the connection, and says why.
-func (c Config) granted(args any, id string) (any, error) {
+func (c Config) warranted(args any, id string) (any, error) {
 	if len(c.Certificate.Certificate) == 0 || c.APIToken != "" {
 		return args, nil
 	}
 	if asked, ok := args.(*vaultpb.CreateTokenRequest); ok && len(asked.GetSignature()) == 0 {
-		return c.grantToken(asked, id)
+		return c.warrantToken(asked, id)
 	}
 	asked, ok := args.(*vaultpb.IssueCertificateRequest)
 	if !ok || len(asked.GetSignature()) > 0 {
@@ -40,13 +40,13 @@ func (c Config) granted(args any, id string) (any, error) {
 		r.Role, r.Name = own.role, own.name
 	}
 	if r.GetTtl().AsDuration() == 0 {
-		life := grant.DefaultLife
+		life := warrant.DefaultLife
 		if r.GetRole() == own.role && r.GetName() == own.name {
-			life = grant.LifeOf(leaf.NotBefore, leaf.NotAfter)
+			life = warrant.LifeOf(leaf.NotBefore, leaf.NotAfter)
 		}
 		r.Ttl = durationpb.New(life)
 	}
-	signature, err := grant.Grant{
+	signature, err := warrant.Warrant{
 		Issuer: leaf.URIs[0].String(), Request: id, Role: r.GetRole(), Name: r.GetName(), Key: sha256.Sum256(csr.RawSubjectPublicKeyInfo), Life: r.GetTtl().AsDuration(), Returning: r.GetReturning(),
 	}.Sign(c.Certificate.PrivateKey)
 	if err != nil {

@@ -1,4 +1,4 @@
-package grant
+package warrant
 
 import (
 	"crypto/ed25519"
@@ -19,7 +19,7 @@ type Terms struct {
 	ClientKey [32]byte      `cbor:"4,keyasint,omitzero"`  // SHA-256 of the SubjectPublicKeyInfo that the TLS handshake must prove (as in RFC 8705); zero: none
 }
 
-// fields are what the terms add to a grant's message. Each list follows its length.
+// fields are what the terms add to a warrant's message. Each list follows its length.
 func (t *Terms) fields() []string {
 	if t == nil {
 		return nil
@@ -31,7 +31,7 @@ func (t *Terms) fields() []string {
 	return all
 }
 
-// An API token is written cvt_ID_SECRET, or cvb_ID_SECRET if it is bound to a client's key. ID is the grant's serial number and no secret. SECRET is 256 random bits, the seed
+// An API token is written cvt_ID_SECRET, or cvb_ID_SECRET if it is bound to a client's key. ID is the warrant's serial number and no secret. SECRET is 256 random bits, the seed
 // of an Ed25519 key, and the cluster records the SHA-256 of that key's SubjectPublicKeyInfo. So a holder may send the secret, or prove the key in the TLS handshake and send only the id.
 const (
 	tokenPrefix  = "cvt_"
@@ -43,7 +43,7 @@ const (
 // ErrToken does not quote the text, which may be a secret with a typing error.
 var ErrToken = errors.New("this is not an API token: those begin with cvt_ or cvb_ and have 101 characters")
 
-// NewSecret makes the secret of a token. The cluster gets only its hash, as Grant.Key.
+// NewSecret makes the secret of a token. The cluster gets only its hash, as Warrant.Key.
 func NewSecret() (secret string, hash [32]byte) {
 	var random [ed25519.SeedSize]byte
 	_, _ = rand.Read(random[:]) // never fails

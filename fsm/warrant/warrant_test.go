@@ -1,4 +1,4 @@
-package grant_test
+package warrant_test
 
 import (
 	"crypto"
@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/fsm/grant"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-var good = grant.Grant{
+var good = warrant.Warrant{
 	Issuer: "spiffe://c1/administrator/alice", Request: "019b2f5e-0000-7000-8000-000000000001", Role: "user", Name: "bob", Key: [32]byte{1}, Life: time.Hour,
 }
 
@@ -41,10 +41,10 @@ func keys(t *testing.T) map[string]crypto.Signer {
 
 // TestASignatureIsOfOneGrant: with every kind of key, and for no other value of any field.
 func TestASignatureIsOfOneGrant(t *testing.T) {
-	others := map[string]func(*grant.Grant){
-		"issuer": func(g *grant.Grant) { g.Issuer += "x" }, "request": func(g *grant.Grant) { g.Request += "x" }, "role": func(g *grant.Grant) { g.Role = "administrator" },
-		"name": func(g *grant.Grant) { g.Name = "eve" }, "key": func(g *grant.Grant) { g.Key[31] ^= 1 }, "life": func(g *grant.Grant) { g.Life += time.Second },
-		"border between fields": func(g *grant.Grant) { g.Role, g.Name = "userb", "ob" },
+	others := map[string]func(*warrant.Warrant){
+		"issuer": func(g *warrant.Warrant) { g.Issuer += "x" }, "request": func(g *warrant.Warrant) { g.Request += "x" }, "role": func(g *warrant.Warrant) { g.Role = "administrator" },
+		"name": func(g *warrant.Warrant) { g.Name = "eve" }, "key": func(g *warrant.Warrant) { g.Key[31] ^= 1 }, "life": func(g *warrant.Warrant) { g.Life += time.Second },
+		"border between fields": func(g *warrant.Warrant) { g.Role, g.Name = "userb", "ob" },
 	}
 	for kind, key := range keys(t) {
 		for range 20 { // numbers with leading zeros come among them
@@ -64,7 +64,7 @@ func TestASignatureIsOfOneGrant(t *testing.T) {
 				t.Errorf("another %s has the same serial number", what)
 			}
 		}
-		for what, spoiled := range map[string]grant.Signature{
+		for what, spoiled := range map[string]warrant.Signature{
 			"none": {}, "no value": {Key: s.Key}, "no key": {Value: s.Value}, "a short key": {Key: s.Key[:len(s.Key)-1], Value: s.Value}, "a long key": {Key: append(slices.Clone(s.Key), 0), Value: s.Value},
 			"a short value": {Key: s.Key, Value: s.Value[1:]}, "a long value": {Key: s.Key, Value: append(slices.Clone(s.Value), 0)}, "zeros": {Key: s.Key, Value: make([]byte, len(s.Value))},
 		} {
@@ -83,7 +83,7 @@ var errDevice = errors.New("the device wants a PIN")
 func (refusing) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) { return nil, errDevice }
 
 func TestAKeyThatCannotSignSaysWhy(t *testing.T) {
-	if _, err := good.Sign(refusing{keys(t)["P-256"]}); !errors.Is(err, grant.ErrKey) || !errors.Is(err, errDevice) {
+	if _, err := good.Sign(refusing{keys(t)["P-256"]}); !errors.Is(err, warrant.ErrKey) || !errors.Is(err, errDevice) {
 		t.Errorf("a device that refuses: %v", err)
 	}
 	long, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -91,7 +91,7 @@ func TestAKeyThatCannotSignSaysWhy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, key := range map[string]crypto.PrivateKey{"none": nil, "RSA": long} {
-		if _, err := good.Sign(key); !errors.Is(err, grant.ErrKey) {
+		if _, err := good.Sign(key); !errors.Is(err, warrant.ErrKey) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -99,8 +99,8 @@ func TestAKeyThatCannotSignSaysWhy(t *testing.T) {
 
 // TestEveryFieldIsSigned: one that is not could be changed after the issuer has signed.
 func TestEveryFieldIsSigned(t *testing.T) {
-	for f := range reflect.TypeFor[grant.Grant]().Fields() {
-		var one grant.Grant
+	for f := range reflect.TypeFor[warrant.Warrant]().Fields() {
+		var one warrant.Warrant
 		switch v := reflect.ValueOf(&one).Elem().FieldByIndex(f.Index); v.Kind() {
 		case reflect.String:
 			v.SetString("x")
@@ -115,7 +115,7 @@ func TestEveryFieldIsSigned(t *testing.T) {
 		default:
 			t.Fatalf("%s is a %s: say here what to put there", f.Name, v.Kind())
 		}
-		if one.Serial() == (grant.Grant{}).Serial() {
+		if one.Serial() == (warrant.Warrant{}).Serial() {
 			t.Errorf("%s is not signed", f.Name)
 		}
 	}
