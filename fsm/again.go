@@ -117,8 +117,8 @@ func takes(s *State, c Command) ([]Command, string) {
 		}
 	case SetKeyClass:
 		if k := living(c.Name); k != nil {
-			was, _ := s.Class(k.Class)
-			if is, known := s.Class(c.Class); !known || narrows(is, was) {
+			was, _ := s.Classes().Get(k.Class)
+			if is, known := s.Classes().Get(c.Class); !known || narrows(is, was) {
 				return []Command{c}, keySubject(k.Name)
 			}
 		}
@@ -134,12 +134,12 @@ func takes(s *State, c Command) ([]Command, string) {
 			}
 		}
 	case UpdateClass:
-		if was, known := s.Class(c.Class.Name); known && narrows(c.Class.normal(), was) {
+		if was, known := s.Classes().Get(c.Class.Name); known && narrows(c.Class.normal(), was) {
 			c.Revision = 0
 			return []Command{c}, classSubject(was.Name)
 		}
 	case CreateClass: // a class is nobody's right. Another one of that name may have been deleted
-		was, known := s.Class(c.Class.Name)
+		was, known := s.Classes().Get(c.Class.Name)
 		switch {
 		case !known:
 			return []Command{c}, classSubject(c.Class.Name)

@@ -110,7 +110,10 @@ func TestWhatWasNarrowedIsNotLost(t *testing.T) {
 		"a class in the place of a former one": {
 			[]fsm.Command{fsm.CreateClass{Class: daily(100, 24*time.Hour)}},
 			[]fsm.Command{fsm.DeleteClass{Name: "mine"}, fsm.CreateClass{Class: daily(5, 24*time.Hour)}, fsm.SetKeyClass{Name: "k", Class: "mine"}},
-			func(l lost) bool { c, _ := l.restored.m.State().Class(key(l).Class); return c.Budget.Operations == 5 },
+			func(l lost) bool {
+				c, _ := l.restored.m.State().Classes().Get(key(l).Class)
+				return c.Budget.Operations == 5
+			},
 		},
 		"a new class": {
 			nil, []fsm.Command{fsm.CreateClass{Class: daily(5, 24*time.Hour)}, fsm.SetKeyClass{Name: "k", Class: "mine"}},

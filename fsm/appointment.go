@@ -87,7 +87,7 @@ func (SignAppointment) purpose(*State) Purpose { return PurposeAppointment }
 
 // apply: the last signature that is needed records the certificate.
 func (c SignAppointment) apply(x *execution) error {
-	if done, ok := x.state.Ceremony(c.Ceremony); ok && done.Purpose == PurposeAppointment && done.Phase == PhaseDone {
+	if done, ok := x.state.Ceremonies().Get(c.Ceremony); ok && done.Purpose == PurposeAppointment && done.Phase == PhaseDone {
 		if made, _ := x.state.Certificate(done.Appointment.Certificate.Credential); made.RevokedAt != 0 {
 			return refuse(CodeCeremony, "the certificate that %s got was revoked since: the new administrator makes another request (conclave pki request)", done.Appointment.Certificate.Name)
 		}

@@ -66,7 +66,7 @@ func (b Barriers) Lease(index uint64) LeaseMode {
 	pending, _ := deref(b.state.barriers.Get(index))
 	name, isKey := cutKey(pending.Subject)
 	if k := b.state.KeyRecord(name); isKey && k != nil {
-		if c := b.state.ClassRecord(k.Class); c != nil {
+		if c := b.state.Classes().Record(k.Class); c != nil {
 			return c.Lease
 		}
 	}
@@ -193,7 +193,7 @@ func (b Barriers) HasAvailable() bool {
 	}
 	found := false
 	b.state.perClass.Scan(func(class string, n int) bool {
-		c := b.state.ClassRecord(class)
+		c := b.state.Classes().Record(class)
 		found = n > 0 && c != nil && c.Lease == LeaseAvailable
 		return !found
 	})

@@ -151,7 +151,7 @@ func (l Ledger) Limit(k *Key) UseLimit {
 
 // limitIn completes a key's own limit by its class, which has one for keys that have none, and may demand exactness of all.
 func (l Ledger) limitIn(k *Key, own UseLimit) UseLimit {
-	c := l.state.ClassRecord(k.Class)
+	c := l.state.Classes().Record(k.Class)
 	if c == nil {
 		return own
 	}
@@ -187,7 +187,7 @@ func (v UsedVersion) counts(algorithm string) bool {
 
 // CountsForRotation reports whether uses of a key are to be counted by reports, because its class rotates by them and no blocks do.
 func (l Ledger) CountsForRotation(k *Key) bool {
-	c := l.state.ClassRecord(k.Class)
+	c := l.state.Classes().Record(k.Class)
 	return c != nil && c.RotateUses > 0 && k.renews() && !BoundsInvocations(k.Algorithm)
 }
 

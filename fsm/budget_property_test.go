@@ -65,7 +65,7 @@ func newGame(t testing.TB, rt *rapid.T, exact, classed bool) *game {
 	g.limit = fsm.UseLimit{Amount: fsm.Amount{Operations: 20, Bytes: 200}, Per: playPeriod, Exact: exact}
 	g.stage, g.key = budgeted(t, "ed25519", g.limit)
 	if classed {
-		class, _ := g.m.State().Class(fsm.ClassStandard)
+		class, _ := g.m.State().Classes().Get(fsm.ClassStandard)
 		g.budget = fsm.Budget{Operations: 60, Bytes: 600, Period: 3 * playPeriod}
 		class.Name, class.Budget, class.Exact = "cards", g.budget, exact
 		g.must(fsm.CreateClass{Class: class})

@@ -199,7 +199,7 @@ func worn(s *fsm.State) (all []fsm.Due) {
 // TestUsesOfMACsCount under a class that rotates by them: they are reported, and only there. A signing key is not rotated by its uses.
 func TestUsesOfMACsCount(t *testing.T) {
 	s, id := budgeted(t, "hmac-sha256", fsm.UseLimit{})
-	class, _ := s.m.State().Class(fsm.ClassStandard)
+	class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.RotateUses = "busy", 100
 	s.must(fsm.CreateClass{Class: class})
 	if k := s.key("k"); s.m.State().Ledger().CountsForRotation(&k) {
@@ -347,7 +347,7 @@ func TestBadBudgets(t *testing.T) {
 // TestABudgetIsAnUpdate: where a class has updates of its keys approved, a limit of the key's own, which goes before the class's, is one.
 func TestABudgetIsAnUpdate(t *testing.T) {
 	s := cluster(t, true)
-	class, _ := s.m.State().Class("standard")
+	class, _ := s.m.State().Classes().Get("standard")
 	class.Name, class.Budget = "watched", fsm.Budget{Operations: 10, Period: 24 * time.Hour}
 	class.Approvals = []fsm.Approval{{Operation: "update", Quorum: 2}}
 	s.must(fsm.CreateClass{Class: class})

@@ -43,7 +43,7 @@ func (x *execution) newCeremony(id CeremonyID, purpose Purpose, by Actor, nonce 
 	if err != nil {
 		return Ceremony{}, err
 	}
-	if _, taken := x.state.Ceremony(id); taken {
+	if _, taken := x.state.Ceremonies().Get(id); taken {
 		return Ceremony{}, refuse(CodeExists, "ceremony %s exists", id)
 	}
 	open := 0
@@ -127,7 +127,7 @@ func (c Ceremony) abort(x *execution, reason string) {
 
 // inPhase finds an open ceremony by id and insists on what it is and where it stands.
 func (x *execution) inPhase(id CeremonyID, purpose Purpose, phase Phase) (Ceremony, error) {
-	c, ok := x.state.Ceremony(id)
+	c, ok := x.state.Ceremonies().Get(id)
 	switch {
 	case !ok || c.Purpose != purpose:
 		return Ceremony{}, refuse(CodeCeremony, "no %s ceremony %q: see conclave ceremony status", purpose, clip(string(id)))
@@ -147,7 +147,7 @@ type AbortCeremony struct {
 }
 
 func (c AbortCeremony) purpose(s *State) Purpose {
-	named, _ := s.Ceremony(c.Ceremony)
+	named, _ := s.Ceremonies().Get(c.Ceremony)
 	return named.Purpose
 }
 func (c AbortCeremony) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
@@ -159,7 +159,7 @@ func (c AbortCeremony) apply(x *execution) error {
 	if err := ValidReason(c.Reason); err != nil {
 		return err
 	}
-	named, ok := x.state.Ceremony(c.Ceremony)
+	named, ok := x.state.Ceremonies().Get(c.Ceremony)
 	switch {
 	case !ok:
 		return refuse(CodeNotFound, "no ceremony %q", clip(string(c.Ceremony)))

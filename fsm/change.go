@@ -203,7 +203,7 @@ func (c ChangeKey) checkOccurred(x *execution) error {
 
 // checkWait: the waiting time is the users' last chance to notice, so the class sets its least.
 func (c ChangeKey) checkWait(x *execution, k Key) (ChangeKey, error) {
-	class, ok := x.state.Class(k.Class)
+	class, ok := x.state.Classes().Get(k.Class)
 	if !ok {
 		return c, refuse(CodeInvalid, "key %s has the unknown class %s", k.Name, k.Class)
 	}

@@ -11,7 +11,7 @@ import (
 func classed(t *testing.T, operations uint64) (*stage, fsm.KeyID, fsm.Class) {
 	t.Helper()
 	s, id := budgeted(t, "ed25519", fsm.UseLimit{})
-	class, _ := s.m.State().Class(fsm.ClassStandard)
+	class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.Budget = "cards", fsm.Budget{Operations: operations, Period: 24 * time.Hour}
 	s.must(fsm.CreateClass{Class: class})
 	s.must(fsm.SetKeyClass{Name: "k", Class: "cards"})

@@ -37,7 +37,7 @@ func (c CreateClass) apply(x *execution) error {
 	if err := ValidClass(c.Class); err != nil {
 		return err
 	}
-	if x.state.ClassRecord(c.Class.Name) != nil {
+	if x.state.Classes().Record(c.Class.Name) != nil {
 		return refuse(CodeExists, "class %s exists", c.Class.Name)
 	}
 	if x.state.classes.Len() >= MaxClasses {
@@ -67,7 +67,7 @@ func (c UpdateClass) apply(x *execution) error {
 	if err := ValidReason(c.Reason); err != nil {
 		return err
 	}
-	if err := x.checkClassChange(is, was, c.Reason, func(yield func(*Key) bool) { x.state.keysOf(is.Name, yield) }); err != nil {
+	if err := x.checkClassChange(is, was, c.Reason, func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) }); err != nil {
 		return err
 	}
 	if narrows(is, was) {
@@ -85,7 +85,7 @@ func (c UpdateClass) apply(x *execution) error {
 }
 
 func (x *execution) changeableClass(name string) (Class, error) {
-	c, ok := x.state.Class(name)
+	c, ok := x.state.Classes().Get(name)
 	switch {
 	case !ok:
 		return Class{}, refuse(CodeNotFound, "there is no class %q", clip(name))
@@ -149,7 +149,7 @@ func (is Class) put(x *execution, was Class) {
 		is.RecipientPeriod != 0 && was.RecipientPeriod == 0
 	x.state.classes.Set(is.Name, &is)
 	if grown {
-		x.state.keysOf(is.Name, func(k *Key) bool { k.plan(x.state); return true })
+		x.state.Classes().keys(is.Name, func(k *Key) bool { k.plan(x.state); return true })
 	}
 }
 
@@ -158,7 +158,7 @@ func (c DeleteClass) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if n := x.state.KeysOf(c.Name); n > 0 {
+	if n := x.state.Classes().Count(c.Name); n > 0 {
 		return refuse(CodeConflict, "%d keys are of class %s: give them another one first (conclave key set-class)", n, c.Name)
 	}
 	if err := class.permits(x.deed.Action); err != nil {
@@ -181,11 +181,11 @@ func (c SetKeyClass) apply(x *execution) error {
 	if err := ValidReason(c.Reason); err != nil {
 		return err
 	}
-	is, err := x.state.knownClass(c.Class)
+	is, err := x.state.Classes().known(c.Class)
 	if err != nil {
 		return err
 	}
-	was, _ := x.state.Class(k.Class)
+	was, _ := x.state.Classes().Get(k.Class)
 	if is.Name == was.Name {
 		return refuse(CodeExists, "key %s is of class %s already", k.Name, is.Name)
 	}
@@ -205,14 +205,6 @@ func (c SetKeyClass) apply(x *execution) error {
 		Detail: strings.TrimSpace("from=" + was.Name + " class=" + is.Name + " " + is.told(was)),
 	})
 	return nil
-}
-
-// keysOf walks the keys of a class. It costs a look at the whole catalog, which a change of a class may.
-func (s *State) keysOf(class string, yield func(*Key) bool) {
-	if s.KeysOf(class) == 0 {
-		return
-	}
-	s.keys.Scan(func(_ KeyName, k *Key) bool { return k.Class != class || yield(k) })
 }
 
 // ClassEffect is what a change of class means for a version of a key.
@@ -305,7 +297,7 @@ func (is Class) Check(s *State, was Class, key KeyName, now Time, limit int) Cla
 	if k := s.KeyRecord(key); k != nil {
 		look(k)
 	} else {
-		s.keysOf(is.Name, look)
+		s.Classes().keys(is.Name, look)
 	}
 	return check
 }

@@ -122,8 +122,8 @@ var builtIn = [...]*Class{
 	},
 }
 
-// Classes lists the names of the built-in classes, strictest first.
-func Classes() []string {
+// BuiltInClasses lists their names, strictest first.
+func BuiltInClasses() []string {
 	var names []string
 	for _, c := range builtIn {
 		names = append(names, c.Name)
@@ -131,49 +131,57 @@ func Classes() []string {
 	return names
 }
 
-// ClassRecord is the record of a class, built in or custom; nil if there is none. It must not be modified. As long as it is the same
+// Classes answers which classes there are, and which keys they have.
+type Classes struct{ state *State }
+
+// Classes, built in and custom.
+func (s *State) Classes() Classes { return Classes{s} }
+
+// Record is the record of a class; nil if there is none. It must not be modified. As long as it is the same
 // pointer, in whatever state, nothing about the class has changed.
-func (s *State) ClassRecord(name string) *Class {
+func (cs Classes) Record(name string) *Class {
 	for _, c := range builtIn {
 		if c.Name == name {
 			return c
 		}
 	}
-	c, _ := s.classes.Get(name)
+	c, _ := cs.state.classes.Get(name)
 	return c
 }
 
-// Class finds a class by name, built in or custom. The empty name is no class: CreateKey makes it ClassStandard.
-func (s *State) Class(name string) (Class, bool) {
-	if c := s.ClassRecord(name); c != nil {
-		return *c, true
-	}
-	return Class{}, false
+// Get finds a class by name. The empty name is no class: CreateKey makes it ClassStandard.
+func (cs Classes) Get(name string) (Class, bool) {
+	c := cs.Record(name)
+	return deref(c, c != nil)
 }
 
-// AllClasses lists the built-in ones, strictest first, then the custom ones by name.
-func (s *State) AllClasses() []Class {
-	all := make([]Class, 0, len(builtIn)+s.classes.Len())
-	for _, c := range builtIn {
-		all = append(all, *c)
-	}
-	for _, c := range s.classes.Values() {
+// All lists the built-in ones, strictest first, then the custom ones by name.
+func (cs Classes) All() []Class {
+	var all []Class
+	for _, c := range slices.Concat(builtIn[:], cs.state.classes.Values()) {
 		all = append(all, *c)
 	}
 	return all
 }
 
-// KeysOf is how many keys are of a class, destroyed ones not counted.
-func (s *State) KeysOf(class string) int {
-	n, _ := s.perClass.Get(class)
+// Count is how many keys are of a class, destroyed ones not counted.
+func (cs Classes) Count(class string) int {
+	n, _ := cs.state.perClass.Get(class)
 	return n
 }
 
-func (s *State) knownClass(name string) (Class, error) {
-	if c, ok := s.Class(name); ok {
+// keys walks the keys of a class. It costs a look at the whole catalog, which a change of a class may.
+func (cs Classes) keys(class string, yield func(*Key) bool) {
+	if cs.Count(class) > 0 {
+		cs.state.keys.Scan(func(_ KeyName, k *Key) bool { return k.Class != class || yield(k) })
+	}
+}
+
+func (cs Classes) known(name string) (Class, error) {
+	if c, ok := cs.Get(name); ok {
 		return c, nil
 	}
-	return Class{}, invalid("there is no class %q; there are: %s", clip(name), clip(strings.Join(append(Classes(), s.classes.Keys()...), ", ")))
+	return Class{}, invalid("there is no class %q; there are: %s", clip(name), clip(strings.Join(append(BuiltInClasses(), cs.state.classes.Keys()...), ", ")))
 }
 
 // permits refuses what the class demands approval or a second factor for, because this release cannot collect either; there is no way

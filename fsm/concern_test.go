@@ -36,7 +36,7 @@ func TestANodeSpeaksForItself(t *testing.T) {
 			t.Errorf("%s cannot say that it has erased a key", id)
 		}
 	}
-	held, ok := now.LatestCeremony(fsm.PurposeGenesis)
+	held, ok := now.Ceremonies().Latest(fsm.PurposeGenesis)
 	if !ok {
 		t.Fatal("there was no genesis")
 	}

@@ -222,16 +222,16 @@ func TestOnlyTheLastCeremoniesAreKept(t *testing.T) {
 		}
 	}
 	st := s.m.State()
-	if open, ok := st.OpenCeremony(fsm.PurposeUnseal); !ok || open.ID != fsm.CeremonyID(uuid("open")) {
+	if open, ok := st.Ceremonies().Open(fsm.PurposeUnseal); !ok || open.ID != fsm.CeremonyID(uuid("open")) {
 		t.Error("the open ceremony is gone")
 	}
 	kept := 0
 	for i := range 2 * fsm.MaxCeremonies {
-		if _, ok := st.Ceremony(fsm.CeremonyID(uuid(fmt.Sprint("roster ", i)))); ok {
+		if _, ok := st.Ceremonies().Get(fsm.CeremonyID(uuid(fmt.Sprint("roster ", i)))); ok {
 			kept++
 		}
 	}
-	if _, ok := st.Ceremony(fsm.CeremonyID(uuid("genesis"))); ok || kept != fsm.MaxCeremonies-1 {
+	if _, ok := st.Ceremonies().Get(fsm.CeremonyID(uuid("genesis"))); ok || kept != fsm.MaxCeremonies-1 {
 		t.Errorf("%d ceremonies are kept, the genesis among them: %t", kept+1, ok)
 	}
 }

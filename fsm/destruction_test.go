@@ -73,7 +73,7 @@ func TestDatesMeetLimits(t *testing.T) {
 	}))...)
 	s.clock = s.clock.Add(1 * 24 * time.Hour)
 	s.expect(fsm.CodeLimit, fsm.ExecuteDue{Due: s.dueOf("k", fsm.DueDeactivate)})
-	own, _ := s.m.State().Class("own")
+	own, _ := s.m.State().Classes().Get("own")
 	own.Exact = true
 	s.expect(fsm.CodeLimit, fsm.UpdateClass{Class: own})
 	s.expect(fsm.CodeLimit, fsm.SetKeyClass{Name: "k", Class: "critical"})

@@ -231,7 +231,7 @@ func (d *dialect) custodyCommand(verb string) fsm.Command {
 
 // latest is the ceremony that a line is about unless it says otherwise.
 func (d *dialect) latest() fsm.Ceremony {
-	c, _ := d.m.State().LatestCeremony("")
+	c, _ := d.m.State().Ceremonies().Latest("")
 	return c
 }
 

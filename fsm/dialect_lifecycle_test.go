@@ -65,7 +65,7 @@ func (d *dialect) lifecycleCommand(verb string) fsm.Command {
 // [hardware] [software] [algorithms=a,b] [export] [no-export] [originator=8760h] [recipient=…] [rotate=…] [uses=N] [budget=N/24h] [wait=…]
 // [approvals=OP:N:GROUP+GROUP,…] [mfa] [no-mfa] [lease=L] [log=durable] [exact] [suspended] [about=TEXT]
 func (d *dialect) class(of string) fsm.Class {
-	c, _ := d.m.State().Class(of)
+	c, _ := d.m.State().Classes().Get(of)
 	c.Name = of
 	c.HardwareOnly = (c.HardwareOnly || d.has("hardware")) && !d.has("software")
 	c.Export = (c.Export || d.has("export")) && !d.has("no-export")
@@ -161,7 +161,7 @@ func (d *dialect) dueCommand() fsm.Command {
 			want.Kind = k
 		}
 	}
-	if c, ok := s.LatestCeremony(fsm.Purpose(want.Subject)); ok && want.Kind == fsm.DueCeremony {
+	if c, ok := s.Ceremonies().Latest(fsm.Purpose(want.Subject)); ok && want.Kind == fsm.DueCeremony {
 		want.Subject = string(c.ID)
 	}
 	if want.Kind == fsm.DueToken {
@@ -190,8 +190,8 @@ func (d *dialect) showLifecycle(verb string, s *fsm.State) string {
 	var out strings.Builder
 	switch verb {
 	case "classes":
-		for _, c := range s.AllClasses() {
-			fmt.Fprintf(&out, "%s built-in=%t keys=%d\n", c.Name, c.BuiltIn(), s.KeysOf(c.Name))
+		for _, c := range s.Classes().All() {
+			fmt.Fprintf(&out, "%s built-in=%t keys=%d\n", c.Name, c.BuiltIn(), s.Classes().Count(c.Name))
 		}
 	case "due": // due [in=1h]: everything due by then
 		for _, due := range s.Schedule().Due(d.clock.Add(d.duration("in", "0s")), 1000, nil) {
@@ -227,9 +227,9 @@ func (d *dialect) showCheck(s *fsm.State) string {
 	is, was := d.class(d.word(1)), fsm.Class{}
 	key := fsm.KeyName(d.option("key", ""))
 	if k, ok := s.Key(key); ok {
-		was, _ = s.Class(k.Class)
+		was, _ = s.Classes().Get(k.Class)
 	} else {
-		was, _ = s.Class(d.word(1))
+		was, _ = s.Classes().Get(d.word(1))
 	}
 	check := is.Check(s, was, key, d.clock, int(d.number("limit", 100)))
 	out := fmt.Sprintf("raised %v lowered %v more=%t\n", check.Raised, check.Lowered, check.More)

@@ -74,7 +74,7 @@ func (d *dialect) show(verb string) (string, bool) {
 	case "may": // may OPERATION KEY
 		return showPermission(s, fsm.KeyName(d.word(2)), fsm.Action("key."+d.word(1))), true
 	case "ceremony": // ceremony [PURPOSE]
-		c, ok := s.LatestCeremony(fsm.Purpose(d.word(1)))
+		c, ok := s.Ceremonies().Latest(fsm.Purpose(d.word(1)))
 		if !ok {
 			return "none\n", true
 		}

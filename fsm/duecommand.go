@@ -92,7 +92,7 @@ func (d Due) planned(x *execution, k Key) bool {
 	if _, own := x.state.schedule.Get(e); own {
 		return true
 	}
-	class, _ := x.state.Class(k.Class)
+	class, _ := x.state.Classes().Get(k.Class)
 	period := class.period(d.Kind)
 	e.class, e.at = class.Name, d.At.Add(-period)
 	_, byClass := x.state.schedule.Get(e)
@@ -144,7 +144,7 @@ func (d Due) expireToken(x *execution) error {
 }
 
 func (d Due) expireCeremony(x *execution) error {
-	c, ok := x.state.Ceremony(CeremonyID(d.Subject))
+	c, ok := x.state.Ceremonies().Get(CeremonyID(d.Subject))
 	if !ok || !c.open() || c.ExpiresAt != d.At || !c.expired(x.state.now) {
 		return notDue(d)
 	}

@@ -277,7 +277,7 @@ func firstHeldByName(s *State) (name KeyName) {
 
 // Permit is PermitFor with what the state says beyond the key: a key that is held is used for nothing but a look at old signatures.
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
-	class, _ := s.Class(k.Class)
+	class, _ := s.Classes().Get(k.Class)
 	p := PermitFor(op, class, k, v, reason)
 	if !p.Allowed || !s.cluster.Hold.Holds(k) {
 		return p
@@ -354,7 +354,7 @@ func (c ReleaseKeys) check(x *execution) error {
 		return refuse(CodeLimit, "%d classes and labels are released one by one, which is the limit: release single keys, or all", maxReleases)
 	}
 	if c.Class != "" {
-		if _, err := x.state.knownClass(c.Class); err != nil {
+		if _, err := x.state.Classes().known(c.Class); err != nil {
 			return err
 		}
 	}

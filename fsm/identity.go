@@ -59,4 +59,7 @@ func (s *State) MayReport(from NodeID, c Command) bool {
 	return ok && report.by(s, from)
 }
 
-func deals(s *State, n NodeID, id CeremonyID) bool { c, _ := s.Ceremony(id); return c.Dealer == n }
+func deals(s *State, n NodeID, id CeremonyID) bool {
+	c, _ := s.Ceremonies().Get(id)
+	return c.Dealer == n
+}

@@ -53,7 +53,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		}
 	}
 	k := Key{
-		ID: c.ID, Name: c.Name, Algorithm: shared(c.Algorithm), Class: x.state.ClassRecord(c.Class).Name, Owner: Actor(shared(string(x.entry.Actor))),
+		ID: c.ID, Name: c.Name, Algorithm: shared(c.Algorithm), Class: x.state.Classes().Record(c.Class).Name, Owner: Actor(shared(string(x.entry.Actor))),
 		Labels: sortedLabels(c.Labels), CreatedAt: x.state.now, Metadata: newMetadata(c.Metadata), RotateEvery: c.RotateEvery,
 		PublicOnly: from.public,
 	}
@@ -107,7 +107,7 @@ func (c CreateKey) checkDates(x *execution) error {
 // demand refuses an action on keys of a class that needs what this release cannot collect.
 func (x *execution) demand(class string, a Action) error {
 	x.asked = true
-	c, err := x.state.knownClass(class)
+	c, err := x.state.Classes().known(class)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ type Material struct {
 // check checks a new version: its form, the class's rules, and the master generation. Of a public one there is nothing to wrap, and nothing that
 // hardware could keep.
 func (m Material) check(x *execution, algorithm, class string, public bool) error {
-	c, err := x.state.knownClass(class)
+	c, err := x.state.Classes().known(class)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func validMaterial(algorithm string, m Material) error {
 
 // usableEverywhere: a key is only made if any node can serve it, because clients may call any node.
 func (x *execution) usableEverywhere(algorithm, class string) (err error) {
-	c, _ := x.state.Class(class)
+	c, _ := x.state.Classes().Get(class)
 	x.state.nodes.Scan(func(_ NodeID, n *Node) bool {
 		err = n.canUse(x, algorithm, c)
 		return err == nil
@@ -341,7 +341,7 @@ func (k Key) checkRotation(x *execution, m Material) error {
 	if err := x.usableEverywhere(k.Algorithm, k.Class); err != nil {
 		return err
 	}
-	if m.Exportable && !k.Exports(x.state.ClassRecord(k.Class)) {
+	if m.Exportable && !k.Exports(x.state.Classes().Record(k.Class)) {
 		return refuse(CodeVersionConflict, "key %s is not exportable, and the material is: read it again", k.Name)
 	}
 	return nil
@@ -541,7 +541,7 @@ func materialHash(public, blob []byte) []byte {
 }
 
 func (s *State) countKey(class string, by int) {
-	s.perClass.Set(class, s.KeysOf(class)+by)
+	s.perClass.Set(class, s.Classes().Count(class)+by)
 }
 
 // SamePrivateKey lists other keys that can be used and have the private half of a version that is compromised here, as when one file was imported twice. It looks at every key, and

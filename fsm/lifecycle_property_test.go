@@ -100,9 +100,9 @@ func wantSameCalendar(rt *rapid.T, a, b *fsm.State) {
 			}
 		}
 	}
-	for _, c := range a.AllClasses() {
-		if a.KeysOf(c.Name) != b.KeysOf(c.Name) {
-			rt.Fatalf("%d and %d keys of class %s", a.KeysOf(c.Name), b.KeysOf(c.Name), c.Name)
+	for _, c := range a.Classes().All() {
+		if a.Classes().Count(c.Name) != b.Classes().Count(c.Name) {
+			rt.Fatalf("%d and %d keys of class %s", a.Classes().Count(c.Name), b.Classes().Count(c.Name), c.Name)
 		}
 	}
 	if diff := cmp.Diff(a.Schedule().AwaitingErasure("n1", 0), b.Schedule().AwaitingErasure("n1", 0)); diff != "" || a.Barriers().HasAvailable() != b.Barriers().HasAvailable() {

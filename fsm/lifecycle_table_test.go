@@ -92,7 +92,7 @@ func TestEveryStateTimesEveryOrderTimesEveryClass(t *testing.T) {
 		if cells[0] != state.String() || len(cells) != len(orders)+1 {
 			t.Fatalf("row %d is %q, the state %s", i, cells[0], state)
 		}
-		for _, class := range fsm.Classes() {
+		for _, class := range fsm.BuiltInClasses() {
 			for j, order := range orders {
 				t.Run(fmt.Sprintf("%s/%s/%s", state, order, class), func(t *testing.T) { walkCell(t, class, state, order, cells[j+1]) })
 			}
@@ -130,7 +130,7 @@ func walkCell(t *testing.T, class string, state fsm.KeyState, order, want string
 
 // TestProcessingEnds: after the recipient period of a class nothing is decrypted, but by exception, and the public half still verifies.
 func TestProcessingEnds(t *testing.T) {
-	c, _ := fsm.New().State().Class(fsm.ClassLow)
+	c, _ := fsm.New().State().Classes().Get(fsm.ClassLow)
 	v := fsm.KeyVersion{State: fsm.StateDeactivated, Dates: &fsm.Dates{ProcessingEndedAt: opening}}
 	for op, allowed := range map[fsm.Action]bool{fsm.OpDecrypt: false, fsm.OpVerifyMAC: false, fsm.OpVerify: true} {
 		if p := fsm.Permit(op, c, v, "incident 7"); !p.Allowed || p.Exception == allowed {

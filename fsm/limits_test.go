@@ -192,7 +192,7 @@ func TestDealHasLimits(t *testing.T) {
 		r := s.roster(2, "ada", "bo")
 		id := fsm.CeremonyID(uuid("g"))
 		s.must(fsm.StartGenesis{ID: id, Nonce: digest("g"), Roster: r, Dealer: "n1", DealerBoot: "b", DealerCommitment: digest("c")})
-		open, _ := s.m.State().Ceremony(id)
+		open, _ := s.m.State().Ceremonies().Get(id)
 		for _, who := range []string{"ada", "bo"} {
 			s.must(commitment(open, who, who))
 		}

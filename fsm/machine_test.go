@@ -89,9 +89,9 @@ func TestReadsOfTheEmptyState(t *testing.T) {
 	_, cert := s.Certificate(fsm.Credential{Serial: "c"})
 	_, roster := s.Roster()
 	_, master := s.Master()
-	_, ceremony := s.Ceremony("c")
-	_, latest := s.LatestCeremony("")
-	_, open := s.OpenCeremony("")
+	_, ceremony := s.Ceremonies().Get("c")
+	_, latest := s.Ceremonies().Latest("")
+	_, open := s.Ceremonies().Open("")
 	_, key := s.Key("k")
 	_, byID := s.KeyByID("k")
 	if node || token || cert || roster || master || ceremony || latest || open || key || byID || s.Initialised() {

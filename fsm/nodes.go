@@ -300,7 +300,7 @@ func (n Node) canServe(x *execution, k Key) error {
 	if !slices.Contains(n.Device.Algorithms, k.Algorithm) {
 		return refuse(CodeUnsupported, "node %s (%s) cannot use %s, which existing keys need%s", n.ID, n.Device.HSM, k.Algorithm, n.Device.lack(k.Algorithm))
 	}
-	if c, _ := x.state.Class(k.Class); c.HardwareOnly && !n.Device.HardwareSafe && !x.state.cluster.Dev {
+	if c, _ := x.state.Classes().Get(k.Class); c.HardwareOnly && !n.Device.HardwareSafe && !x.state.cluster.Dev {
 		return refuse(CodeUnsupported, "node %s (%s) has no hardware boundary, and there are keys of class %s", n.ID, n.Device.HSM, k.Class)
 	}
 	return nil

@@ -77,7 +77,7 @@ func TestPermitIsTheTable(t *testing.T) {
 
 // permit is the verdict on a version of a built-in class, made exportable.
 func permit(op fsm.Action, class string, state fsm.KeyState, reason string) fsm.Permission {
-	c, _ := fsm.New().State().Class(class)
+	c, _ := fsm.New().State().Classes().Get(class)
 	return fsm.Permit(op, c, fsm.KeyVersion{State: state, Exportable: true}, reason)
 }
 
@@ -180,7 +180,7 @@ func TestClassesAreTheTable(t *testing.T) {
 		"standard":     {false, "leased", "buffered", 7 * d, true, 0, false, 365 * d},
 		"low":          {false, "available", "buffered", 1 * d, true, 0, true, 0},
 	} {
-		c, ok := fsm.New().State().Class(name)
+		c, ok := fsm.New().State().Classes().Get(name)
 		got := want
 		got.hardware, got.lease, got.log, got.wait = c.HardwareOnly, c.Lease, c.UsageLog, c.MinDestroyWait.Seconds()
 		got.export, got.approvals, got.suspended, got.rotate = c.Export, int(c.Approval(fsm.ApprovalUse).Quorum), c.DecryptWhileSuspended, c.RotateEvery.Seconds()
@@ -191,8 +191,8 @@ func TestClassesAreTheTable(t *testing.T) {
 			t.Errorf("%s has a lease of %s", name, c.LeaseDuration)
 		}
 	}
-	if _, ok := fsm.New().State().Class(""); ok || len(fsm.Classes()) != 4 {
-		t.Errorf("the empty name is a class, or the list is %v", fsm.Classes())
+	if _, ok := fsm.New().State().Classes().Get(""); ok || len(fsm.BuiltInClasses()) != 4 {
+		t.Errorf("the empty name is a class, or the list is %v", fsm.BuiltInClasses())
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *restoration) restoreCeremony(c *Ceremony) error {
 }
 
 func (s *restoration) restoreClass(c *Class) error {
-	if c.Revision == 0 || s.state.ClassRecord(c.Name) != nil {
+	if c.Revision == 0 || s.state.Classes().Record(c.Name) != nil {
 		return invalid("class %q is built in or stands twice", c.Name)
 	}
 	return nil

@@ -54,9 +54,9 @@ func sameIndexes(t *testing.T, name string, have, want *fsm.State) {
 	if have.Digest() != want.Digest() {
 		t.Errorf("%s: another digest", name)
 	}
-	for _, class := range fsm.Classes() {
-		if have.KeysOf(class) != want.KeysOf(class) {
-			t.Errorf("%s: %d keys of class %s, not %d", name, have.KeysOf(class), class, want.KeysOf(class))
+	for _, class := range fsm.BuiltInClasses() {
+		if have.Classes().Count(class) != want.Classes().Count(class) {
+			t.Errorf("%s: %d keys of class %s, not %d", name, have.Classes().Count(class), class, want.Classes().Count(class))
 		}
 	}
 	for _, k := range want.Keys("", "", 0) {

@@ -171,7 +171,7 @@ const RoleCustodian Role = "custodian"
 func (s *State) Custodian(key Fingerprint) (CustodianName, bool) {
 	r, ok := s.Roster()
 	if !ok {
-		genesis, _ := s.LatestCeremony(PurposeGenesis)
+		genesis, _ := s.Ceremonies().Latest(PurposeGenesis)
 		r = genesis.Roster
 	}
 	for _, c := range r.Custodians {

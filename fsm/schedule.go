@@ -167,7 +167,7 @@ type Period struct {
 
 // Calendar of a key under its class.
 func (s Schedule) Calendar(k *Key) Calendar {
-	class := s.state.ClassRecord(k.Class)
+	class := s.state.Classes().Record(k.Class)
 	if class == nil {
 		class = new(Class)
 	}
@@ -213,7 +213,7 @@ func (k *Key) successorWaits() bool {
 
 // appendDues lists the dates of a key under the class that it has.
 func (s Schedule) appendDues(all []dueEntry, k *Key) []dueEntry {
-	if c := s.state.ClassRecord(k.Class); c != nil {
+	if c := s.state.Classes().Record(k.Class); c != nil {
 		return k.appendDuesIn(all, c)
 	}
 	return k.appendDuesIn(all, new(Class))

@@ -284,7 +284,7 @@ func (b PendingBarrier) settleNode(x *execution) {
 	x.state.drained--
 	x.emit(Event{Action: "node.removed", Subject: b.Subject, From: StandingRemoving.String()})
 	x.settleDestructions(id)
-	if open, ok := x.state.OpenCeremony(PurposeUnseal); ok && len(open.Unsealed) > 0 {
+	if open, ok := x.state.Ceremonies().Open(PurposeUnseal); ok && len(open.Unsealed) > 0 {
 		open.endUnseal(x) // it may have been the last one that was waited for
 		x.result.Ceremony = ""
 	}

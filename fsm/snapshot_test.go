@@ -89,8 +89,8 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 		"rosters": {a.Rosters(), b.Rosters()}, "keys": {a.AllKeys("", "", 0), b.AllKeys("", "", 0)}, "barriers": {a.Barriers().Pending(), b.Barriers().Pending()},
 		"restriction": {a.Barriers().Last(), b.Barriers().Last()}, "time": {a.Time(), b.Time()}, "frontier": {a.Frontier().Hashes(), b.Frontier().Hashes()},
 		"token": {first(a.JoinToken(uuid("open"))), first(b.JoinToken(uuid("open")))}, "master": {first(a.Master()), first(b.Master())},
-		"genesis": {first(a.Ceremony(fsm.CeremonyID(uuid("genesis")))), first(b.Ceremony(fsm.CeremonyID(uuid("genesis"))))},
-		"unseal":  {first(a.OpenCeremony(fsm.PurposeUnseal)), first(b.OpenCeremony(fsm.PurposeUnseal))},
+		"genesis": {first(a.Ceremonies().Get(fsm.CeremonyID(uuid("genesis")))), first(b.Ceremonies().Get(fsm.CeremonyID(uuid("genesis"))))},
+		"unseal":  {first(a.Ceremonies().Open(fsm.PurposeUnseal)), first(b.Ceremonies().Open(fsm.PurposeUnseal))},
 		"buried":  {first(a.KeyByID(fsm.KeyID(uuid("gone")))), first(b.KeyByID(fsm.KeyID(uuid("gone"))))},
 		"by id":   {first(a.KeyByID(fsm.KeyID(uuid("k")))), first(b.KeyByID(fsm.KeyID(uuid("k"))))},
 	} {

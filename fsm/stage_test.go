@@ -261,7 +261,7 @@ func (s *stage) genesis(threshold uint32, names ...string) {
 		ID: id, Nonce: digest("genesis nonce"), Roster: s.roster(threshold, names...), Dealer: "n1", DealerBoot: "boot-1",
 		DealerCommitment: digest("dealer"),
 	})
-	open, _ := s.m.State().Ceremony(id)
+	open, _ := s.m.State().Ceremonies().Get(id)
 	for _, who := range names {
 		s.must(commitment(open, who, "entropy of "+who))
 	}
@@ -269,7 +269,7 @@ func (s *stage) genesis(threshold uint32, names ...string) {
 		s.must(fsm.RecordReveal{Ceremony: id, Custodian: fsm.CustodianName(who), Matches: true, Boot: "boot-1"})
 	}
 	s.must(fsm.PublishDeal{Ceremony: id, Deal: deal(open.Roster), Boot: "boot-1"})
-	open, _ = s.m.State().Ceremony(id)
+	open, _ = s.m.State().Ceremonies().Get(id)
 	for _, who := range names {
 		s.must(acknowledgement(open, who))
 	}

@@ -182,24 +182,30 @@ func (s *State) Master() (Master, bool) {
 	return *s.master, true
 }
 
-// Ceremony finds one of the last MaxCeremonies.
-func (s *State) Ceremony(id CeremonyID) (Ceremony, bool) {
-	return lastCeremony(s.ceremonies, func(c Ceremony) bool { return c.ID == id })
+// Ceremonies are the last MaxCeremonies.
+type Ceremonies struct{ state *State }
+
+// Ceremonies that are open, and the latest that have ended.
+func (s *State) Ceremonies() Ceremonies { return Ceremonies{s} }
+
+// Get finds one by its id.
+func (cs Ceremonies) Get(id CeremonyID) (Ceremony, bool) {
+	return lastCeremony(cs.state.ceremonies, func(c Ceremony) bool { return c.ID == id })
 }
 
-// Ceremonies are those of a purpose ("": all) among the last MaxCeremonies, in the order they began.
-func (s *State) Ceremonies(p Purpose) []Ceremony {
-	return slices.DeleteFunc(slices.Clone(s.ceremonies), func(c Ceremony) bool { return p != "" && c.Purpose != p })
+// All lists those of a purpose ("": of any), in the order they began.
+func (cs Ceremonies) All(p Purpose) []Ceremony {
+	return slices.DeleteFunc(slices.Clone(cs.state.ceremonies), func(c Ceremony) bool { return p != "" && c.Purpose != p })
 }
 
-// LatestCeremony is the one that began last, of a purpose or ("") of any.
-func (s *State) LatestCeremony(p Purpose) (Ceremony, bool) {
-	return lastCeremony(s.ceremonies, func(c Ceremony) bool { return p == "" || c.Purpose == p })
+// Latest is the one that began last, of a purpose or ("") of any.
+func (cs Ceremonies) Latest(p Purpose) (Ceremony, bool) {
+	return lastCeremony(cs.state.ceremonies, func(c Ceremony) bool { return p == "" || c.Purpose == p })
 }
 
-// OpenCeremony is the one of a purpose ("": of any, the last begun) that is neither done nor aborted nor expired by log time.
-func (s *State) OpenCeremony(p Purpose) (Ceremony, bool) {
-	return lastCeremony(s.ceremonies, func(c Ceremony) bool { return (p == "" || c.Purpose == p) && c.open() && !c.expired(s.now) })
+// Open is the one of a purpose ("": of any, the last begun) that is neither done nor aborted nor expired by log time.
+func (cs Ceremonies) Open(p Purpose) (Ceremony, bool) {
+	return lastCeremony(cs.state.ceremonies, func(c Ceremony) bool { return (p == "" || c.Purpose == p) && c.open() && !c.expired(cs.state.now) })
 }
 
 func lastCeremony(all []Ceremony, match func(Ceremony) bool) (Ceremony, bool) {

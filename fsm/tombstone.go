@@ -105,7 +105,7 @@ func (k *Key) bury(s *State) {
 		s.countKey(old.Class, -1)
 		old.taint(s, -1)
 		k.taint(s, 1)
-		if c := s.ClassRecord(old.Class); c != nil && c.Lease == LeaseAvailable {
+		if c := s.Classes().Record(old.Class); c != nil && c.Lease == LeaseAvailable {
 			s.leftAvailable = s.applied
 		}
 		s.uses.Delete(k.ID)

@@ -43,7 +43,7 @@ func TestADestroyedKeyIsForgotten(t *testing.T) {
 		if !known || !k.Destroyed() || !k.MayUse("bob") {
 			t.Errorf("it is known as %+v", k)
 		}
-		if state.Ledger().Record(id) != nil || state.KeysOf("standard") != 0 {
+		if state.Ledger().Record(id) != nil || state.Classes().Count("standard") != 0 {
 			t.Error("its uses or its class's count are still there")
 		}
 		if u := state.Ledger().Uses(k); !u.Limit.None() || !u.KnownSince.IsZero() || len(u.Versions) != 0 {

@@ -37,7 +37,7 @@ func (c StartUnseal) apply(x *execution) error {
 	if err := checkSignature(roster, c.Custodian, message, c.Signature); err != nil {
 		return err
 	}
-	if open, ok := x.state.OpenCeremony(PurposeUnseal); ok {
+	if open, ok := x.state.Ceremonies().Open(PurposeUnseal); ok {
 		x.result.Ceremony = open.ID
 		return nil
 	}
@@ -153,7 +153,7 @@ func (c RecordNodeUnsealed) check(x *execution) (Node, error) {
 	if err := validBoot(c.Boot); err != nil {
 		return Node{}, err
 	}
-	if _, ok := x.state.Ceremony(c.Ceremony); c.Ceremony != "" && !ok {
+	if _, ok := x.state.Ceremonies().Get(c.Ceremony); c.Ceremony != "" && !ok {
 		return Node{}, refuse(CodeNotFound, "no ceremony %q", clip(string(c.Ceremony)))
 	}
 	switch {
@@ -172,7 +172,7 @@ func (c RecordNodeUnsealed) check(x *execution) (Node, error) {
 // countUnsealed ends the open unseal ceremony when every node that gets shares has reported since its start, by whatever way it was
 // unsealed.
 func (x *execution) countUnsealed(id NodeID) {
-	open, ok := x.state.OpenCeremony(PurposeUnseal)
+	open, ok := x.state.Ceremonies().Open(PurposeUnseal)
 	if !ok {
 		return
 	}

@@ -87,7 +87,7 @@ func (u Use) withLimit(x *execution, k *Key, limit UseLimit) Use {
 
 // checkOwnBudget: what a class forces on its keys, one of them does not lift by itself.
 func (k *Key) checkOwnBudget(x *execution, own UseLimit) error {
-	c := x.state.ClassRecord(k.Class)
+	c := x.state.Classes().Record(k.Class)
 	if c == nil || own.within(c.Budget) {
 		return nil
 	}

@@ -109,7 +109,7 @@ func (l Ledger) UsableBlock(id KeyID, v Version, node NodeID, boot string) (UseB
 
 // usable: nothing has ended the block. A change of the key's class does, whatever it changed, because the limit may be the class's.
 func (l Ledger) usable(k *Key, v Version, b UseBlock) bool {
-	if c := l.state.ClassRecord(k.Class); v == 0 && c != nil && c.Revision > b.Opened {
+	if c := l.state.Classes().Record(k.Class); v == 0 && c != nil && c.Revision > b.Opened {
 		return false
 	}
 	return l.ended(b) == 0
@@ -259,7 +259,7 @@ func (l Ledger) wears(id KeyID, a UseAccount) bool {
 	if BoundsInvocations(k.Algorithm) && a.Total().Operations >= gcmWorn {
 		return true
 	}
-	c := l.state.ClassRecord(k.Class)
+	c := l.state.Classes().Record(k.Class)
 	return c != nil && c.RotateUses > 0 && k.renews() && a.Spent.Operations >= c.RotateUses
 }
 

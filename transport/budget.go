@@ -42,7 +42,7 @@ func limitToPB(l fsm.UseLimit) *vaultpb.UseLimit {
 // keyWithUses is a key with what this node's state knows of its uses.
 func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	now := s.vault.Control.State()
-	pb := addExport(addUses(keyToPB(k), now.Ledger().Uses(k)), k, k.Exports(now.ClassRecord(k.Class)))
+	pb := addExport(addUses(keyToPB(k), now.Ledger().Uses(k)), k, k.Exports(now.Classes().Record(k.Class)))
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), now.Cluster().Hold.Holds(&k))
 }
 

@@ -407,7 +407,7 @@ func signedBy(now fsm.Authority, der []byte) error {
 
 // tidy ends the keys of former authorities.
 func (a *Authority) tidy(ctx context.Context, s *fsm.State) error {
-	class, _ := s.Class(fsm.ClassStandard)
+	class, _ := s.Classes().Get(fsm.ClassStandard)
 	for _, k := range s.Keys(fsm.AuthorityKeys, "", control.MaxPage) {
 		if k.Name == s.Cluster().Authority.Key || a.plane.Now().Before(k.CreatedAt.Time().Add(unusedAuthority)) {
 			continue

@@ -22,7 +22,7 @@ type Class struct {
 }
 
 func classIn(s *fsm.State, name string) (Class, error) {
-	c, found := s.Class(name)
+	c, found := s.Classes().Get(name)
 	if !found {
 		return Class{}, fmt.Errorf("%w: there is no class %q", guard.ErrNotFound, name)
 	}
@@ -46,7 +46,7 @@ func (cs *Classes) List(ctx context.Context, c policy.Principal) ([]Class, uint6
 		return nil, 0, err
 	}
 	var all []Class
-	for _, class := range s.AllClasses() {
+	for _, class := range s.Classes().All() {
 		all = append(all, Class{Class: class, Keys: keysOf(s, class.Name)})
 	}
 	return all, s.Applied(), nil
@@ -139,7 +139,7 @@ func (cs *Classes) Check(ctx context.Context, c policy.Principal, class fsm.Clas
 
 // keysOf is how many keys of a class people have: those of the cluster itself are not listed either.
 func keysOf(s *fsm.State, class string) uint64 {
-	n := s.KeysOf(class)
+	n := s.Classes().Count(class)
 	for _, own := range s.Keys(fsm.OwnKeys, "", control.MaxPage) {
 		if own.Class == class {
 			n--

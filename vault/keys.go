@@ -110,7 +110,7 @@ func (ks *Keys) mayCreate(ctx context.Context, c policy.Principal, a fsm.Action,
 // nextMaterial makes material for the next version of a key, exportable as long as the key is.
 func (ks *Keys) nextMaterial(ctx context.Context, s *fsm.State, k fsm.Key) (fsm.Version, fsm.Material, error) {
 	next := k.Versions[len(k.Versions)-1].Version + 1
-	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(k.ID), Version: uint32(next), Algorithm: hsm.Algorithm(k.Algorithm)}, k.Exports(s.ClassRecord(k.Class)))
+	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(k.ID), Version: uint32(next), Algorithm: hsm.Algorithm(k.Algorithm)}, k.Exports(s.Classes().Record(k.Class)))
 	return next, m, err
 }
 
@@ -374,7 +374,7 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 		keys = s.AllKeys
 	}
 	for _, class := range f.Classes {
-		if s.ClassRecord(class) == nil {
+		if s.Classes().Record(class) == nil {
 			return KeyPage{}, fmt.Errorf("%w: there is no class %q", control.ErrInvalid, class)
 		}
 	}

@@ -70,7 +70,7 @@ func (g *Guard) confirm(ctx context.Context, req Request) (verdict, error) {
 
 // leaseMode of a class in a state; the strictest for one that is not known.
 func leaseMode(s *fsm.State, class string) fsm.LeaseMode {
-	if c := s.ClassRecord(class); c != nil {
+	if c := s.Classes().Record(class); c != nil {
 		return c.Lease
 	}
 	return fsm.LeaseStrict

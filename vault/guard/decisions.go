@@ -67,7 +67,7 @@ func (d *decision) holds(s *fsm.State) bool {
 	if d.index.Load() == index {
 		return true
 	}
-	if d.restriction != s.Barriers().LastRestriction() || d.key != s.KeyRecord(d.req.Name) || d.class != s.ClassRecord(d.key.Class) || d.caller != policy.GroundsOf(s, d.req.Caller) || d.cluster != s.ClusterID() {
+	if d.restriction != s.Barriers().LastRestriction() || d.key != s.KeyRecord(d.req.Name) || d.class != s.Classes().Record(d.key.Class) || d.caller != policy.GroundsOf(s, d.req.Caller) || d.cluster != s.ClusterID() {
 		return false
 	}
 	d.index.Store(index)
@@ -101,7 +101,7 @@ func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, erro
 		return verdict{}, refusedMode(s, req, err), err
 	}
 	d := &decision{
-		req: req, sel: sel, key: s.KeyRecord(req.Name), class: s.ClassRecord(sel.Key.Class),
+		req: req, sel: sel, key: s.KeyRecord(req.Name), class: s.Classes().Record(sel.Key.Class),
 		caller: policy.GroundsOf(s, req.Caller), cluster: s.ClusterID(), accounts: g.ledger.of(s, req.Op, sel), restriction: s.Barriers().LastRestriction(),
 	}
 	d.index.Store(s.Applied())

@@ -111,7 +111,7 @@ func TestExportRefusals(t *testing.T) {
 	x.apply(fsm.ChangeKey{Name: "held", Action: fsm.ActionSuspend, Reason: "drill"})
 	x.createExportable("never", hsm.HMACSHA256)
 	x.apply(fsm.UpdateKey{Name: "never", NeverExportable: true})
-	class, _ := x.machine.State().Class(fsm.ClassStandard)
+	class, _ := x.machine.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.Approvals = "board", []fsm.Approval{{Operation: "export", Quorum: 2}}
 	x.apply(fsm.CreateClass{Class: class})
 	x.createExportable("two", hsm.HMACSHA256)

@@ -193,7 +193,7 @@ func (n *node) genesis() {
 		Signature: alice.Sign(fsm.CommitmentMessage(id, nonce, "alice", commitment[:])),
 	})
 	n.apply(fsm.RecordReveal{Ceremony: id, Boot: "boot", Custodian: "alice", Matches: true})
-	c, _ := n.machine.State().Ceremony(id)
+	c, _ := n.machine.State().Ceremonies().Get(id)
 	secret, err := ceremony.HashToSecret(make([]byte, 32), [][]byte{append([]byte{1}, make([]byte, 31)...)}, ceremony.EntropyTranscript(c))
 	must(err)
 	master, err := hsm.DeriveMaster(secret, n.cluster, 1)

@@ -53,7 +53,7 @@ func (n *node) wantOutcomes(want ...string) []usage.Entry {
 // durableClass makes a class like standard, with a durable usage log.
 func (n *node) durableClass(name string) {
 	n.t.Helper()
-	class, _ := n.machine.State().Class(fsm.ClassStandard)
+	class, _ := n.machine.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.UsageLog, class.Revision = name, fsm.UsageDurable, 0
 	n.apply(fsm.CreateClass{Class: class})
 }
@@ -232,7 +232,7 @@ func TestRefusalsAreRecorded(t *testing.T) {
 // TestAForwardedUse leaves only when a receiver has read its record, and the last check comes after that.
 func TestAForwardedUse(t *testing.T) {
 	n := newNode(t)
-	class, _ := n.machine.State().Class(fsm.ClassStandard)
+	class, _ := n.machine.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.UsageLog, class.Revision = "watched", fsm.UsageForwarded, 0
 	n.apply(fsm.CreateClass{Class: class})
 	n.create("mac", hsm.HMACSHA256, "")

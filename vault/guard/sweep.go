@@ -81,7 +81,7 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 // rotateUses is after how many uses a key's class has it rotated; 0: never.
 func rotateUses(s *fsm.State, id fsm.KeyID) uint64 {
 	if k := s.KeyRecordByID(id); k != nil {
-		if c := s.ClassRecord(k.Class); c != nil {
+		if c := s.Classes().Record(k.Class); c != nil {
 			return c.RotateUses
 		}
 	}

@@ -83,7 +83,7 @@ func (k *Keeper) WriteCeremony(ctx context.Context, c policy.Principal, id fsm.R
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	found, _ := k.plane.State().Ceremony(r.Ceremony)
+	found, _ := k.plane.State().Ceremonies().Get(r.Ceremony)
 	return found, r.Index, nil
 }
 
@@ -112,7 +112,7 @@ func (k *Keeper) RevealEntropy(ctx context.Context, c policy.Principal, id fsm.C
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	open, found := s.Ceremony(id)
+	open, found := s.Ceremonies().Get(id)
 	if !found || open.Purpose != fsm.PurposeGenesis {
 		return fsm.Ceremony{}, 0, fmt.Errorf("%w: there is no such ceremony: %q", control.ErrCeremony, id)
 	}
@@ -129,7 +129,7 @@ func (k *Keeper) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
 	if err != nil {
 		return err
 	}
-	c, found := s.Ceremony(e.Ceremony)
+	c, found := s.Ceremonies().Get(e.Ceremony)
 	if found && c.Dealer == k.plane.Node && c.DealerBoot != k.plane.Boot {
 		return fmt.Errorf("%w: node %s was restarted and lost its part of ceremony %s; start another", control.ErrCeremony, c.Dealer, c.ID)
 	}
@@ -178,7 +178,7 @@ func (k *Keeper) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (
 // every value is in, abort what this process cannot deal, and forget what is over.
 func (k *Keeper) followDealing(s *fsm.State) {
 	k.forgetDealing(s)
-	c, open := s.OpenCeremony(fsm.PurposeGenesis)
+	c, open := s.Ceremonies().Open(fsm.PurposeGenesis)
 	if !open || c.Dealer != k.plane.Node {
 		return
 	}
@@ -211,7 +211,7 @@ func (k *Keeper) forgetDealing(s *fsm.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for id, d := range k.dealing {
-		c, known := s.Ceremony(id)
+		c, known := s.Ceremonies().Get(id)
 		over := c.Phase == fsm.PhaseAcknowledge || c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted
 		if known && over {
 			d.wipe()
@@ -296,7 +296,7 @@ func (k *Keeper) Ceremonies(ctx context.Context, c policy.Principal, p fsm.Purpo
 	if err != nil {
 		return nil, 0, err
 	}
-	return s.Ceremonies(p), s.Applied(), nil
+	return s.Ceremonies().All(p), s.Applied(), nil
 }
 
 // Ceremony returns one ceremony, or the latest of a purpose ("" for any).
@@ -305,9 +305,9 @@ func (k *Keeper) Ceremony(ctx context.Context, c policy.Principal, id fsm.Ceremo
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	found, ok := s.LatestCeremony(p)
+	found, ok := s.Ceremonies().Latest(p)
 	if id != "" {
-		found, ok = s.Ceremony(id)
+		found, ok = s.Ceremonies().Get(id)
 	}
 	if !ok {
 		return fsm.Ceremony{}, 0, fmt.Errorf("%w; the first is started with: conclave ceremony generate --threshold K --custodian FILE.pub …", control.ErrNoCeremony)

@@ -144,7 +144,7 @@ func (k *Keeper) forgetShares() {
 		return
 	}
 	// The present state, not one from before the lock: a share may have been taken for a ceremony that opened since.
-	if c, open := k.plane.State().OpenCeremony(fsm.PurposeUnseal); !open || c.ID != k.gathering.ceremony {
+	if c, open := k.plane.State().Ceremonies().Open(fsm.PurposeUnseal); !open || c.ID != k.gathering.ceremony {
 		k.gathering.reset("")
 	}
 }

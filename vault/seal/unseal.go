@@ -205,7 +205,7 @@ func (v *verdicts) add(c fsm.RecordShareVerdict) int {
 
 // recordVerdict puts a verdict into the log, unless that has enough of its kind. An acceptance after a refusal always goes there: the unseal rests on it.
 func (k *Keeper) recordVerdict(ctx context.Context, c fsm.RecordShareVerdict) error {
-	open, _ := k.plane.State().Ceremony(c.Ceremony)
+	open, _ := k.plane.State().Ceremonies().Get(c.Ceremony)
 	accepted := slices.ContainsFunc(open.Verdicts, func(v fsm.ShareVerdict) bool { return v.Custodian == c.Custodian && v.Node == c.Node && v.Accepted })
 	if k.verdicts.add(c) > maxVerdicts && (accepted || !c.Accepted) {
 		return nil
@@ -216,7 +216,7 @@ func (k *Keeper) recordVerdict(ctx context.Context, c fsm.RecordShareVerdict) er
 
 // openUnseal checks that the ceremony is open and that the bundle is signed by the custodian it names.
 func (k *Keeper) openUnseal(s *fsm.State, d deliveredShare) (fsm.Master, fsm.Roster, error) {
-	c, found := s.Ceremony(d.Ceremony)
+	c, found := s.Ceremonies().Get(d.Ceremony)
 	m, mastered := s.Master()
 	roster, _ := s.Roster()
 	switch {

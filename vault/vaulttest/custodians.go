@@ -46,7 +46,7 @@ func (c *Cluster) Genesis() {
 		_, _, err = v.Seal.RevealEntropy(ctx, c.Admin, open.ID, who.Name(), sealed, who.Sign(ceremony.RevealMessage(open.ID, open.Nonce, who.Name(), sealed)))
 		c.must(err)
 	}
-	c.await(func(s *fsm.State) bool { open, _ = s.Ceremony(open.ID); return open.Deal != nil })
+	c.await(func(s *fsm.State) bool { open, _ = s.Ceremonies().Get(open.ID); return open.Deal != nil })
 	for _, who := range c.Custodians {
 		at := slices.IndexFunc(open.Deal.Shares, func(d fsm.SealedShare) bool { return d.Custodian == who.Name() })
 		c.must(who.StoreShare(ceremony.StoredShare{

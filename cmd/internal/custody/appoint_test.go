@@ -60,7 +60,7 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 	if err := appoint(dora, "alice", "--out", t.TempDir()); err == nil || !strings.Contains(err.Error(), "it is a directory") {
 		t.Errorf("a directory for the certificate: %v", err)
 	}
-	if open, ok := c.state().LatestCeremony("appointment"); ok {
+	if open, ok := c.state().Ceremonies().Latest("appointment"); ok {
 		t.Fatalf("it began all the same: %+v", open)
 	}
 	e.answers = []string{"yes", "yes", "yes", "yes", "yes"}
@@ -170,7 +170,7 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 	if err := appoint(1, erin, abort); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked about it: a wrong key") {
 		t.Errorf("alice took it back while bob was asked: %v", err)
 	}
-	if _, open := c.state().OpenCeremony(fsm.PurposeAppointment); open {
+	if _, open := c.state().Ceremonies().Open(fsm.PurposeAppointment); open {
 		t.Error("it is proposed again")
 	}
 }

@@ -74,7 +74,7 @@ func (c *cluster) state() *fsm.State { return c.Node("n1").Replica.State() }
 // end has a custodian end the ceremony of a purpose that is open.
 func (c *cluster) end(t *testing.T, h *custody.Holder, p fsm.Purpose, reason string) error {
 	t.Helper()
-	open, ok := c.state().OpenCeremony(p)
+	open, ok := c.state().Ceremonies().Open(p)
 	if !ok {
 		t.Errorf("no %s is open", p)
 	}

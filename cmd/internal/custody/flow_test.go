@@ -187,7 +187,7 @@ func TestGenesisRefusesBadDeals(t *testing.T) {
 			if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
 				t.Fatalf("%v, want %v", err, lie.want)
 			}
-			latest, _ := c.state().LatestCeremony(fsm.PurposeGenesis)
+			latest, _ := c.state().Ceremonies().Latest(fsm.PurposeGenesis)
 			for _, e := range latest.Commitments {
 				if e.Acknowledged {
 					t.Errorf("%s acknowledged", e.Custodian)
@@ -223,7 +223,7 @@ func TestGenesisRefusesAChangingCeremony(t *testing.T) {
 		"commitment": func(c *cluster, m *vaultpb.Ceremony) { // and the deal's transcript says the same
 			if m.GetDeal() != nil {
 				m.Commitments[1].Commitment = make([]byte, 32)
-				dealt, _ := c.state().Ceremony(fsm.CeremonyID(m.GetId()))
+				dealt, _ := c.state().Ceremonies().Get(fsm.CeremonyID(m.GetId()))
 				dealt.Commitments = slices.Clone(dealt.Commitments)
 				dealt.Commitments[1].Commitment = make([]byte, 32)
 				transcript := ceremony.Transcript(dealt, m.GetDeal().GetCommitments(), m.GetDeal().GetBackup())
@@ -262,7 +262,7 @@ func TestGenesisChecksTheRosterFirst(t *testing.T) {
 	if err := take(p.holders[0], o); !errors.Is(err, custody.ErrShown) {
 		t.Errorf("another roster than agreed: %v", err)
 	}
-	open, _ := c.state().Ceremony(fsm.CeremonyID(started.GetId()))
+	open, _ := c.state().Ceremonies().Get(fsm.CeremonyID(started.GetId()))
 	if len(open.Commitments) != 0 {
 		t.Error("somebody committed")
 	}
@@ -279,7 +279,7 @@ func TestGenesisChecksTheRosterFirst(t *testing.T) {
 func TestGenesisWithTheAgreedRoster(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	start(t, c, 2, p)
-	open, _ := c.state().OpenCeremony(fsm.PurposeGenesis)
+	open, _ := c.state().Ceremonies().Open(fsm.PurposeGenesis)
 	hash := fsm.RosterHash(open.Roster)
 	o := quick()
 	o.Roster = strings.ToUpper(hex.EncodeToString(hash[:]))
@@ -484,7 +484,7 @@ func TestAReplacedNode(t *testing.T) {
 	if len(said) == 0 || !strings.Contains(said[0], "node n3: it was removed and joined anew") || !strings.Contains(said[0], "ceremony roster --admit n3") {
 		t.Errorf("first is said %q", said)
 	}
-	unsealed, _ := c.state().LatestCeremony(fsm.PurposeUnseal)
+	unsealed, _ := c.state().Ceremonies().Latest(fsm.PurposeUnseal)
 	for _, v := range unsealed.Verdicts {
 		if v.Node == "n2" || v.Node == "n3" || !v.Accepted {
 			t.Errorf("the minutes have %+v", v)
@@ -539,7 +539,7 @@ func rows(text string) (n int) {
 func TestTheQuestionHasWhatCounts(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2", "n3", "n4"), newPeople(t, "alice", "bob", "carol")
 	opened := start(t, c, 2, p)
-	open, _ := c.state().Ceremony(fsm.CeremonyID(opened.GetId()))
+	open, _ := c.state().Ceremonies().Get(fsm.CeremonyID(opened.GetId()))
 	mark := fsm.Fingerprint(fsm.RosterHash(open.Roster)).Spoken("\n  ")
 	var questions []string
 	var said strings.Builder
@@ -607,7 +607,7 @@ func TestTheCeremonyEndsDuringAQuestion(t *testing.T) {
 			if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked about it: a slip") {
 				t.Fatal(err)
 			}
-			if latest, _ := c.state().LatestCeremony(fsm.PurposeGenesis); len(latest.Commitments) != 0 {
+			if latest, _ := c.state().Ceremonies().Latest(fsm.PurposeGenesis); len(latest.Commitments) != 0 {
 				t.Error("she signed the other one")
 			}
 		})
@@ -638,7 +638,7 @@ func TestTheRosterCeremonyEndsDuringAQuestion(t *testing.T) {
 	if err := admit(1, o); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "n2 was stolen") {
 		t.Error(err)
 	}
-	if _, open := c.state().OpenCeremony(fsm.PurposeRoster); open {
+	if _, open := c.state().Ceremonies().Open(fsm.PurposeRoster); open {
 		t.Error("the change is proposed again")
 	}
 }
@@ -768,7 +768,7 @@ func TestTheDealingNodeRestarts(t *testing.T) {
 	}
 	o := quick()
 	o.Pause = func(ctx context.Context) error {
-		if open, _ := c.state().Ceremony(id); refused && open.Phase == fsm.PhaseReveal {
+		if open, _ := c.state().Ceremonies().Get(id); refused && open.Phase == fsm.PhaseReveal {
 			c.Propose(fsm.AbortCeremony{Ceremony: id, Reason: "the dealing node n1 lost its part"})
 		}
 		return ctx.Err()

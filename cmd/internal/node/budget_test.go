@@ -391,7 +391,7 @@ func TestABudgetWithoutALeader(t *testing.T) {
 func TestKeysAreRotatedByUses(t *testing.T) {
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
-		class, _ := first.replica.State().Class(fsm.ClassStandard)
+		class, _ := first.replica.State().Classes().Get(fsm.ClassStandard)
 		class.Name, class.Revision, class.RotateUses = "busy", 0, 20
 		_, _, err := first.vault.Classes.Create(w.ctx(), w.admin, request(), class)
 		w.must(err)

@@ -154,7 +154,7 @@ func campaignKey(i int) fsm.KeyName { return fsm.KeyName(fmt.Sprintf("key-%d", i
 // strictClass makes a class like standard, whose keys rest on no lease. The one that is built in needs approvals.
 func (w *world) strictClass(p *process, name string) {
 	w.t.Helper()
-	class, _ := p.replica.State().Class(fsm.ClassStandard)
+	class, _ := p.replica.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.Lease, class.Revision = name, fsm.LeaseStrict, 0
 	_, _, err := p.vault.Classes.Create(w.ctx(), w.admin, request(), class)
 	w.must(err)

@@ -17,7 +17,7 @@ import (
 var availableTime = lease.Default().Available
 
 func TestTheClassesAgreeWithTheLeases(t *testing.T) {
-	if c, _ := fsm.New().State().Class(fsm.ClassLow); c.LeaseDuration != availableTime {
+	if c, _ := fsm.New().State().Classes().Get(fsm.ClassLow); c.LeaseDuration != availableTime {
 		t.Errorf("class %s promises %s, leases last %s", c.Name, c.LeaseDuration, availableTime)
 	}
 }
@@ -125,7 +125,7 @@ func TestStrictKeysNeedTheLeader(t *testing.T) {
 func TestAFenceDoesNotEndAnOlderLeaving(t *testing.T) {
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
-		class, _ := first.replica.State().Class(fsm.ClassLow)
+		class, _ := first.replica.State().Classes().Get(fsm.ClassLow)
 		class.Name, class.Revision = "edge", 0
 		_, _, err := first.vault.Classes.Create(w.ctx(), w.admin, request(), class)
 		w.must(err)
@@ -146,7 +146,7 @@ func TestAFenceDoesNotEndAnOlderLeaving(t *testing.T) {
 			_, _, err := leader.vault.Classes.Update(w.ctx(), w.admin, request(), class, 0, "")
 			moved <- err
 		}()
-		w.within(time.Second, "the class has changed", func() bool { c, _ := leader.replica.State().Class("edge"); return c.Lease == fsm.LeaseLeased })
+		w.within(time.Second, "the class has changed", func() bool { c, _ := leader.replica.State().Classes().Get("edge"); return c.Lease == fsm.LeaseLeased })
 		_, _, err = leader.vault.Keys.Order(w.ctx(), w.admin, request(), "b", fsm.SetKeyClass{Name: "b", Class: fsm.ClassStandard, Reason: "it became dear"})
 		w.must(err) // by the fence
 		w.isolate(lone.id)

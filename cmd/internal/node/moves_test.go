@@ -52,7 +52,7 @@ func (c *campaign) changeClasses() {
 // moveOut has new keys used, takes them out of the longer lease in various ways at about one time, and suspends them before or after. False
 // if the campaign ended before.
 func (c *campaign) moveOut(round int) bool {
-	class, _ := fsm.New().State().Class(fsm.ClassLow)
+	class, _ := fsm.New().State().Classes().Get(fsm.ClassLow)
 	class.Name = fmt.Sprintf("edge-%d", round)
 	made := c.order("create class "+class.Name, func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 		_, _, err := v.Classes.Create(ctx, c.w.admin, id, class)

@@ -172,7 +172,7 @@ func mustKey(p *process, name fsm.KeyName) fsm.Key {
 }
 
 func standard(p *process) fsm.Class {
-	c, _ := p.replica.State().Class(fsm.ClassStandard)
+	c, _ := p.replica.State().Classes().Get(fsm.ClassStandard)
 	c.Description = ""
 	return c
 }

@@ -63,7 +63,7 @@ func (n *node) syslogTrouble() string {
 			all = append(all, behind)
 		}
 		for _, class := range n.cfg.Syslog[i].Uses {
-			if state := n.replica.State(); state.Initialised() && state.ClassRecord(class) == nil {
+			if state := n.replica.State(); state.Initialised() && state.Classes().Record(class) == nil {
 				all = append(all, fmt.Sprintf("syslog receiver %s is to get the uses of class %q, which does not exist", s.Name, class))
 			}
 		}

@@ -25,7 +25,7 @@ import (
 // durableClass makes a class like standard, whose records are on the disk before the answer.
 func (w *world) durableClass(p *process, name string) {
 	w.t.Helper()
-	class, _ := p.replica.State().Class(fsm.ClassStandard)
+	class, _ := p.replica.State().Classes().Get(fsm.ClassStandard)
 	class.Name, class.UsageLog, class.Revision = name, fsm.UsageDurable, 0
 	_, _, err := p.vault.Classes.Create(w.ctx(), w.admin, request(), class)
 	w.must(err)
