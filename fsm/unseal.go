@@ -153,7 +153,8 @@ func (c RecordNodeUnsealed) check(x *execution) (Node, error) {
 	if err := validBoot(c.Boot); err != nil {
 		return Node{}, err
 	}
-	if _, ok := x.state.Ceremonies().Get(c.Ceremony); c.Ceremony != "" && !ok {
+	held, ok := x.state.Ceremonies().Get(c.Ceremony)
+	if c.Ceremony != "" && !ok {
 		return Node{}, refuse(CodeNotFound, "no ceremony %q", clip(string(c.Ceremony)))
 	}
 	switch {
@@ -163,6 +164,8 @@ func (c RecordNodeUnsealed) check(x *execution) (Node, error) {
 		return Node{}, invalid("node %s cannot have seen index %d, which is not before %d", n.ID, c.Seen, x.index)
 	case c.Seen < x.state.cluster.SealedAt:
 		return Node{}, refuse(CodeConflict, "a seal order at index %d came after index %d, on which node %s decided: it must seal", x.state.cluster.SealedAt, c.Seen, n.ID)
+	case ok && held.StartedIndex < x.state.cluster.SealedAt:
+		return Node{}, refuse(CodeConflict, "a seal order at index %d came after ceremony %s began: node %s must seal", x.state.cluster.SealedAt, held.ID, n.ID)
 	case c.Generation == 0 || c.Generation != x.state.cluster.MasterGeneration:
 		return Node{}, refuse(CodeConflict, "node %s opened master generation %d, in force is %d", n.ID, c.Generation, x.state.cluster.MasterGeneration)
 	}

@@ -229,7 +229,7 @@ func (k *Keeper) MayUse(s *fsm.State) error {
 	if err := k.Unsealed(s); err != nil {
 		return err
 	}
-	// A state of before the unseal, which the leases of now say nothing about.
+	// This state is older than the unseal, so the present leases do not vouch for it.
 	return fmt.Errorf("%w: node %s is still completing its unseal; try again", guard.ErrNoLease, k.plane.Node)
 }
 

@@ -70,7 +70,7 @@ func (k *Keeper) SubmitShare(ctx context.Context, c policy.Principal, id fsm.Cer
 		return nil, fmt.Errorf("%w: a bundle of %d shares, 1 to %d", control.ErrInvalid, len(bundle), maxBundle)
 	}
 	d := deliveredShare{Ceremony: id, Custodian: who, Bundle: bundle, Signature: signature}
-	m, roster, err := k.openUnseal(s, d) // before anybody is called in the name of who may be nobody
+	m, roster, err := k.openUnseal(s, d) // first, so that a forged bundle is relayed to nobody
 	if err != nil {
 		return nil, err
 	}
@@ -167,6 +167,9 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 		verdict.Accepted, verdict.Unsealed, verdict.Have = true, true, verdict.Need
 		return verdict, nil
 	}
+	if open, _ := s.Ceremonies().Open(fsm.PurposeUnseal); open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
+		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: conclave ceremony unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
+	}
 	share, reason := k.openShare(s, m, roster, d)
 	if reason != "" {
 		err := k.recordVerdict(ctx, fsm.RecordShareVerdict{Ceremony: d.Ceremony, Custodian: d.Custodian, Node: k.plane.Node, Reason: reason})
@@ -207,14 +210,14 @@ func (v *verdicts) add(c fsm.RecordShareVerdict) int {
 func (k *Keeper) recordVerdict(ctx context.Context, c fsm.RecordShareVerdict) error {
 	open, _ := k.plane.State().Ceremonies().Get(c.Ceremony)
 	accepted := slices.ContainsFunc(open.Verdicts, func(v fsm.ShareVerdict) bool { return v.Custodian == c.Custodian && v.Node == c.Node && v.Accepted })
-	if k.verdicts.add(c) > maxVerdicts && (accepted || !c.Accepted) {
+	if k.verdicts.add(c) > maxVerdicts && (accepted || !c.Accepted) && k.plane.Now().Before(open.ExpiresAt.Time()) { // after its end the log refuses it
 		return nil
 	}
 	_, err := k.plane.Report(ctx, c)
 	return err
 }
 
-// openUnseal checks that the ceremony is open and that the bundle is signed by the custodian it names.
+// openUnseal checks that the ceremony was not aborted and that the bundle is signed by the custodian it names.
 func (k *Keeper) openUnseal(s *fsm.State, d deliveredShare) (fsm.Master, fsm.Roster, error) {
 	c, found := s.Ceremonies().Get(d.Ceremony)
 	m, mastered := s.Master()

@@ -41,6 +41,8 @@ type Cluster struct {
 	Custodians []*ceremony.Identity
 	// Alter, if set, changes what a node is made of that joins from then on.
 	Alter func(*vault.Config)
+	// Overhear, if set, gets each call by which Unseal gives a share, to make it again.
+	Overhear func(again func() error)
 
 	t      testing.TB
 	dir    string

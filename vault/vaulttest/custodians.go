@@ -80,8 +80,14 @@ func (c *Cluster) Unseal() {
 			c.must(err)
 			bundle = append(bundle, ceremony.NodeShare{Node: n.ID, Sealed: sealed})
 		}
-		_, err = v.Seal.SubmitShare(ctx, c.Admin, open.ID, who.Name(), bundle, who.Sign(ceremony.BundleMessage(open.ID, who.Name(), bundle)))
-		c.must(err)
+		submit := func() error {
+			_, err := v.Seal.SubmitShare(ctx, c.Admin, open.ID, who.Name(), bundle, who.Sign(ceremony.BundleMessage(open.ID, who.Name(), bundle)))
+			return err
+		}
+		c.must(submit())
+		if c.Overhear != nil {
+			c.Overhear(submit)
+		}
 	}
 	c.must(v.Seal.Ready())
 	c.Certified()
