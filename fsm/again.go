@@ -70,7 +70,7 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 	return Taken{Held: about, Why: why}, x.events
 }
 
-// outlives reports whether the authority that is here was replaced, or may have signed for a thief. Its key is not ended: it vouches for the next one.
+// outlives reports whether a command means that the backup's authority must be replaced. Its key is not ended: it vouches for the next one.
 func outlives(s *State, c Command) bool {
 	switch c := c.(type) {
 	case ReplaceAuthority:
@@ -138,7 +138,7 @@ func takes(s *State, c Command) ([]Command, string) {
 			c.Revision = 0
 			return []Command{c}, classSubject(was.Name)
 		}
-	case CreateClass: // a class is nobody's right. Another one of that name may have been deleted
+	case CreateClass: // it gives nobody a right. It may have replaced a deleted class of the same name
 		was, known := s.Classes().Get(c.Class.Name)
 		switch {
 		case !known:
@@ -151,9 +151,18 @@ func takes(s *State, c Command) ([]Command, string) {
 			return []Command{c}, foreignSubject(was.Name)
 		}
 	case DenyForeign:
-		if !c.Undo {
+		if c.Undo {
+			break
+		}
+		if c.Serial == "" || s.Foreign().Authority(c.Authority) != nil {
 			return []Command{c}, foreignSubject(c.Authority)
 		}
+		var parts []Command // the rule is newer than the backup, and any of those here may be for the same company
+		for _, a := range s.Foreign().Authorities() {
+			c.Authority = a.Name
+			parts = append(parts, c)
+		}
+		return parts, clusterSubject
 	case RevokeCertificates, RevokeToken, DistrustAuthority:
 		return []Command{c}, clusterSubject
 	case SignAppointment: // its command is in the log only if it dismissed all others

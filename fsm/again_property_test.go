@@ -122,3 +122,28 @@ func TestOnlyAResumptionGivesAUseBack(t *testing.T) {
 		}
 	}
 }
+
+// TestASuspendedKeyStaysOutOfUse: no order and no date lets it sign, but for a resumption, or a rotation that says so.
+func TestASuspendedKeyStaysOutOfUse(t *testing.T) {
+	start := afterBackup(t).stage
+	for seed := range uint64(500) {
+		r, s := rand.New(rand.NewPCG(seed, 0)), *start
+		s.m = fsm.Continue(start.m.State())
+		s.must(fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1), ActivateAt: s.clock.Add(time.Hour)})
+		s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "theft"})
+		for range 8 {
+			c := anyOrder(r, s.key("k"), s.clock)
+			if r.IntN(4) == 0 {
+				c = fsm.UpdateKey{Name: "k", Version: 2, ActivateAt: new(s.clock.Add(time.Hour))}
+			}
+			if fsm.ActionOf(c) != fsm.ActionResume {
+				s.apply(c)
+			}
+		}
+		for _, v := range s.key("k").Versions {
+			if v.State == fsm.StateActive || v.State == fsm.StatePreActive && v.Dates != nil && v.Dates.ActivateAt != 0 {
+				t.Fatalf("seed %d: version %d is %s, with the dates %+v", seed, v.Version, v.State, v.Dates)
+			}
+		}
+	}
+}

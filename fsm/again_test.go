@@ -243,3 +243,21 @@ var takenAgain = map[fsm.Action]fsm.Command{
 	"cluster.authority": fsm.ReplaceAuthority{Key: "conclave/authority/two", Certificate: []byte("two")}, "node.remove": fsm.RemoveNode{Node: "n3", Stolen: true, Reason: "taken"},
 	"cluster.epoch": fsm.BeginEpoch{}, "ceremony.sign-appointment": fsm.SignAppointment{}, "token.revoke": fsm.RevokeToken{},
 }
+
+// TestADenialOutlivesItsRule: a certificate that one rule of a company denies is denied by all. So it stays, if that rule ends or is newer than the backup.
+func TestADenialOutlivesItsRule(t *testing.T) {
+	l := afterBackup(t)
+	l.must(fsm.TrustAuthority{Authority: company})
+	l.restored.must(fsm.TrustAuthority{Authority: company})
+	second := company
+	second.Name, second.Match = "corp2", "dns:{name}.example"
+	l.order(fsm.TrustAuthority{Authority: second})
+	l.order(fsm.DenyForeign{Authority: "corp2", Serial: "7f"})
+	l.order(fsm.DistrustAuthority{Name: "corp2"})
+	for name, s := range map[string]*stage{"lost": l.stage, "restored": l.restored} {
+		trusted := s.m.State().Foreign()
+		if _, _, denied := trusted.Denial(trusted.Authority("corp"), "7f", "ci"); !denied {
+			t.Errorf("the %s cluster accepts the certificate", name)
+		}
+	}
+}

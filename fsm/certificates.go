@@ -139,7 +139,7 @@ func (c RecordCertificate) checkHolder(x *execution) error {
 		return refuse(CodeExists, "%s %s was somebody's, and has no valid certificate any more, nor a token: if the same holder comes back, say so (--returning); "+
 			"for anybody else take another name, because keys and logs know people by it", c.Certificate.Role, c.Certificate.Name)
 	}
-	if c.Certificate.Role != RoleAdministrator && x.entry.Actor == id && (renewed >= MaxRenewals || revoked >= 2*MaxRenewals) { // so who ends all copies of a thief gets another one
+	if c.Certificate.Role != RoleAdministrator && x.entry.Actor == id && (renewed >= MaxRenewals || revoked >= 2*MaxRenewals) { // revoked ones count apart, so a holder who has revoked a thief's copies can still renew
 		return refuse(CodeLimit, "%d valid certificates, and %d revoked ones that have not ended, come from the one that an administrator issued to %s as %s, and %d are the limit: "+
 			"have an administrator issue another one (conclave pki issue), with which counting begins anew", renewed, revoked, c.Certificate.Name, with.origin(), MaxRenewals)
 	}
@@ -245,10 +245,7 @@ func (c RevokeCertificates) apply(x *execution) error {
 		return err
 	}
 	x.restrict(good[0].subject())
-	for _, cert := range good {
-		cert.revoke(x, c.Reason)
-	}
-	revokeBoundTokens(x, good)
+	x.revoke(good, c.Reason)
 	return nil
 }
 

@@ -219,10 +219,27 @@ func (c ChangeKey) checkWait(x *execution, k Key) (ChangeKey, error) {
 	return c, nil
 }
 
+// suspension is that of the key as a whole, which is its primary version's; zero if there is none. It lasts through a deactivation and a scheduled destruction.
+func (k Key) suspension() Suspension {
+	v := k.PrimaryVersion().stillSuspended()
+	if v.Suspension == nil || v.underlying() == StateCompromised {
+		return Suspension{}
+	}
+	return *v.Suspension
+}
+
+// mayActivate refuses to put another version of a suspended key into use, now or on a date.
+func (k Key) mayActivate() error {
+	if by := k.suspension(); by.Index != 0 {
+		return refuse(CodeState, "key %s is suspended (%s), and another version would put it into use again: ask who suspended it, and resume it first (conclave key resume)", k.Name, clip(by.Reason))
+	}
+	return nil
+}
+
 // fitting lists the versions to change, ascending; CodeState when there is none.
 func fitting(k Key, c ChangeKey) ([]Version, error) {
-	if v := k.PrimaryVersion(); c.Action == ActionActivate && v.State == StateSuspended {
-		return nil, refuse(CodeState, "key %s is suspended (%s), and another version would put it into use again: ask who suspended it, and resume it first (conclave key resume)", k.Name, clip(v.Reason))
+	if err := k.mayActivate(); c.Action == ActionActivate && err != nil {
+		return nil, err
 	}
 	if c.Version != 0 {
 		v, ok := k.Version(c.Version)
@@ -252,7 +269,7 @@ func fitting(k Key, c ChangeKey) ([]Version, error) {
 	return fit, nil
 }
 
-// suspendedLast are the versions that the latest suspension stopped. Those that were suspended before it stay so: whoever ends a drill does not know why.
+// suspendedLast are the versions that the latest suspension stopped. Those that were suspended before it stay so: the end of a drill must not end a suspension after a theft.
 func (k Key) suspendedLast(suspended []Version) []Version {
 	latest := uint64(0)
 	for _, n := range suspended {

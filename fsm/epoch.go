@@ -243,12 +243,13 @@ const newEpoch = "a new epoch began, and whom the former one had dismissed last 
 
 // dismissAdministrators revokes their certificates. Custodians appoint one, sealed or not (StartAppointment).
 func (x *execution) dismissAdministrators(why string) {
+	var dismissed []Certificate
 	for _, c := range x.state.certificates.Values() {
 		if c.Role == RoleAdministrator && c.RevokedAt == 0 {
-			dismissed := *c
-			dismissed.revoke(x, why)
+			dismissed = append(dismissed, *c)
 		}
 	}
+	x.revoke(dismissed, why)
 }
 
 // Holds reports whether a key may not be used: it was held by name, or it is older than the epoch, and nobody has released it. People cannot revoke the cluster's own keys,

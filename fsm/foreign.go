@@ -101,17 +101,21 @@ func (f Foreign) Denial(a *ForeignAuthority, serial, identity string) (d Denial,
 	if d, denied = a.Denies(serial, identity); denied {
 		return d, a.Name, true
 	}
-	for _, other := range f.state.foreign.Values() {
-		if other.Name == a.Name || !slices.ContainsFunc(other.Certificates, func(c []byte) bool {
-			return slices.ContainsFunc(a.Certificates, func(own []byte) bool { return bytes.Equal(c, own) })
-		}) {
-			continue
-		}
+	for _, other := range f.siblings(a) {
 		if d, denied = other.Denies(serial, ""); denied {
 			return d, other.Name, true
 		}
 	}
 	return d, "", false
+}
+
+// siblings are the other rules for the same company: they have a certificate in common with a.
+func (f Foreign) siblings(a *ForeignAuthority) []*ForeignAuthority {
+	return slices.DeleteFunc(f.state.foreign.Values(), func(other *ForeignAuthority) bool {
+		return other.Name == a.Name || !slices.ContainsFunc(other.Certificates, func(c []byte) bool {
+			return slices.ContainsFunc(a.Certificates, func(own []byte) bool { return bytes.Equal(c, own) })
+		})
+	})
 }
 
 // TrustAuthority records an authority and its rule, or replaces both. Denials stay: a new rule is no pardon.
@@ -199,7 +203,7 @@ func (a ForeignAuthority) check() error {
 	return nil
 }
 
-// DistrustAuthority forgets an authority, its rule and its denials.
+// DistrustAuthority forgets an authority and its rule. The certificates that it denied stay denied under the other rules of the same company.
 type DistrustAuthority struct {
 	Name   string `cbor:"1,keyasint,omitempty"`
 	Reason string `cbor:"2,keyasint,omitempty"`
@@ -217,6 +221,15 @@ func (c DistrustAuthority) apply(x *execution) error {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name))
+	for _, sibling := range x.state.Foreign().siblings(&a) {
+		heir := *sibling
+		for _, d := range a.Denied {
+			if _, has := heir.Denies(d.Serial, ""); d.Serial != "" && !has {
+				heir.Denied = append(slices.Clip(heir.Denied), d)
+			}
+		}
+		x.state.foreign.Set(heir.Name, &heir)
+	}
 	x.state.foreign.Delete(a.Name)
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
 	return nil

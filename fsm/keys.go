@@ -294,8 +294,8 @@ func (c RotateKey) add(x *execution, public bool) error {
 	default:
 		return refuse(CodeState, "key %s is %s and cannot be rotated: %s", k.Name, p.State, remedy(p.State))
 	}
-	if v := k.PrimaryVersion(); v.State == StateSuspended && !c.Suspended { // perhaps a moment ago: an HSM takes its time for a new version
-		return refuse(CodeState, "key %s is suspended (%s), and a new version would put it into use again: ask who suspended it. If that is what you want, say so (conclave key rotate --suspended)", k.Name, clip(v.Reason))
+	if by := k.suspension(); by.Index != 0 && !c.Suspended { // perhaps a moment ago: an HSM takes its time for a new version
+		return refuse(CodeState, "key %s is suspended (%s), and a new version would put it into use again: ask who suspended it. If that is what you want, say so (conclave key rotate --suspended)", k.Name, clip(by.Reason))
 	}
 	if last := k.Versions[len(k.Versions)-1].Version; c.Version != last+1 {
 		return refuse(CodeVersionConflict, "key %s has version %d, so the next is %d and not %d: read it again", k.Name, last, last+1, c.Version)

@@ -357,6 +357,9 @@ func (c UpdateKey) redated(x *execution, k Key) (Key, []string, error) {
 		if v.State != StatePreActive {
 			return k, nil, refuse(CodeState, "key %s version %d is %s: only what is pre-active has a date of activation ahead", k.Name, v.Version, v.State)
 		}
+		if err := k.mayActivate(); err != nil && (v.Dates == nil || v.Dates.ActivateAt.IsZero()) { // a date that a rotation gave on purpose may move
+			return k, nil, err
+		}
 		if err := x.checkAhead("the activation", *c.ActivateAt); err != nil {
 			return k, nil, err
 		}

@@ -170,10 +170,11 @@ func (c RemoveNode) revokeSeenTokens(x *execution) {
 	}
 }
 
-// revokeBoundTokens ends the tokens that are bound to the keys of revoked certificates: whoever stole such a key found the token beside it.
-func revokeBoundTokens(x *execution, revoked []Certificate) {
+// revoke ends certificates, and the tokens that are bound to their keys: whoever stole such a key found the token beside it.
+func (x *execution) revoke(certificates []Certificate, reason string) {
 	keys := map[Fingerprint]bool{}
-	for _, c := range revoked {
+	for _, c := range certificates {
+		c.revoke(x, reason)
 		keys[c.Key] = true
 	}
 	for _, t := range x.state.certificates.Values() {

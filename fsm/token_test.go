@@ -147,3 +147,19 @@ func FuzzParseToken(f *testing.F) {
 		}
 	})
 }
+
+// TestABoundTokenEndsWithADismissal: also where custodians dismiss its administrator.
+func TestABoundTokenEndsWithADismissal(t *testing.T) {
+	d := newDialect(t)
+	d.say("cluster")
+	e, token := d.tokenOrder(fsm.RoleUser, 3*time.Hour, warrant.Terms{TTL: time.Hour, ClientKey: d.recorded("a1").Key})
+	if r, _ := d.applyEntry(e); r.Code != fsm.CodeOK {
+		t.Fatal(r)
+	}
+	for _, line := range []string{"appoint zoe b1 sole=true", "consent ada", "consent bo"} {
+		d.say(line)
+	}
+	if d.recorded("a1").RevokedAt == 0 || d.recorded(token.Serial).RevokedAt == 0 {
+		t.Errorf("the certificate: %+v; the token: %+v", d.recorded("a1"), d.recorded(token.Serial))
+	}
+}

@@ -110,7 +110,7 @@ func (k *Key) bury(s *State) {
 		}
 		s.uses.Delete(k.ID)
 		s.worn.Delete(k.ID)
-		s.names.Delete(k.ID) // with the texts that it has
+		s.names.Delete(k.ID) // the entry points into the old record, which must be freed
 	}
 	record, err := encoding.Marshal(k.remains())
 	if err != nil {

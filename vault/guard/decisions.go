@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// decisions remembers permissions, never refusals. One holds until anything is restricted anywhere, so no rule about who may do what can be forgotten here; and, because a rotation
+// decisions remembers permissions, never refusals. Every restriction, of whatever kind, ends all of them; and, because a rotation
 // changes which version is meant, for as long as the records that it rests on are the same: those by which the caller is known (policy.Grounds), the key, its class, and the
 // cluster's id; fsm replaces a record when anything about it changes. It is a table with one place for each hash: a collision costs a decision made again, and nothing else.
 type decisions struct {
