@@ -29,6 +29,9 @@ func TestEveryActionIsWhole(t *testing.T) {
 		if d.Uses() && d.Action.On() != "key" {
 			t.Errorf("%s uses a key", d.Action)
 		}
+		if secret := d.Uses() && d.Has(fsm.NeedsMaster) && d.Action != fsm.OpVerifyMAC; secret != d.Has(fsm.Counted) {
+			t.Errorf("%s: what uses the secret half counts against the budget, and nothing else does", d.Action)
+		}
 		if d.Action.Deed() != d {
 			t.Errorf("%s is not found by its name", d.Action)
 		}

@@ -45,6 +45,9 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 			change.OccurredAt = min(first, m.work.now)
 			c = change
 		}
+		if ofState && change.Action == ActionSuspend {
+			against = append(against, change.supersedes(x)...)
+		}
 		part := e
 		part.Command = c
 		r, events := m.alone(index, part, first).settled()
@@ -116,11 +119,8 @@ func takes(s *State, c Command) ([]Command, string) {
 			return c.takes(k), keySubject(k.Name)
 		}
 	case SetKeyClass:
-		if k := living(c.Name); k != nil {
-			was, _ := s.Classes().Get(k.Class)
-			if is, known := s.Classes().Get(c.Class); !known || narrows(is, was) {
-				return []Command{c}, keySubject(k.Name)
-			}
+		if k := living(c.Name); k != nil && k.Class != c.Class { // whatever it did then: the class may be narrowed later
+			return []Command{c}, keySubject(k.Name)
 		}
 	case SetBudget:
 		if k := living(c.Name); k != nil && !s.Ledger().limitIn(k, c.Limit).permits(s.Ledger().Limit(k)) {
@@ -236,6 +236,26 @@ func (c UpdateKey) takesRights(k *Key) (UpdateKey, bool) {
 		again.SetLabels = []Label{{Name: UsersLabel, Value: strings.Join(stay, ",")}}
 	}
 	return again, true
+}
+
+// supersedes is for a suspension that meets an earlier one, whose end is not applied again. The versions get the later reason.
+// It returns what an administrator must hear before the key is resumed.
+func (c ChangeKey) supersedes(x *execution) (against []string) {
+	k := *x.state.KeyRecord(c.Name)
+	k.Versions = slices.Clone(k.Versions)
+	for i, v := range k.Versions {
+		if was := v.stillSuspended().Suspension; was != nil && v.underlying() < StateCompromised && was.Reason != c.Reason && (c.Version == 0 || c.Version == v.Version) {
+			against = []string{fmt.Sprintf("it was suspended anew (%s) after an earlier suspension (%s)", clip(c.Reason), clip(was.Reason))}
+			k.Versions[i].Suspension = &Suspension{x.index, c.Reason}
+			if v.underlying() == StateSuspended {
+				k.Versions[i].Reason = c.Reason
+			}
+		}
+	}
+	if against != nil {
+		x.state.setKey(k)
+	}
+	return against
 }
 
 // leaves reports whether a version that the command was about can be used in spite of it, or could become active by its date.

@@ -421,11 +421,11 @@ type KeyVersion struct {
 	MAC         []byte       `cbor:"18,keyasint,omitempty"` // binding MAC; likewise
 	Dates       *Dates       `cbor:"19,keyasint,omitempty"` // nil: none
 	Destruction *Destruction `cbor:"20,keyasint,omitempty"` // nil until it is being destroyed
-	Suspension  *Suspension  `cbor:"21,keyasint,omitempty"` // of a deactivated version; nil: none
+	Suspension  *Suspension  `cbor:"21,keyasint,omitempty"` // nil: none, or it is the latest change
 	Tainted     []byte       `cbor:"22,keyasint,omitempty"` // of a compromised version: see materialHash. It outlives the material
 }
 
-// Suspension keeps a deactivated version from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.
+// Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.
 type Suspension struct {
 	Index  uint64 `cbor:"1,keyasint,omitempty"`
 	Reason string `cbor:"2,keyasint,omitempty"`

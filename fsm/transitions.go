@@ -82,9 +82,7 @@ func revokedAs(reason string) Action {
 // changed returns v after c, at an index and a log time; to is what targetOf said.
 func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) KeyVersion {
 	from := v.State
-	if c.meaning() == ActionDeactivate {
-		v = v.stillSuspended()
-	}
+	v = v.stillSuspended()
 	if from == to && c.Action == ActionSuspend {
 		v.Suspension = &Suspension{index, c.Reason}
 		return v
@@ -111,6 +109,7 @@ func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) Key
 	}
 	switch to {
 	case StateActive:
+		v.Suspension = nil
 		if c.Action == ActionActivate {
 			v.ActivatedAt = now
 			v.Dates = v.Dates.without(func(d *Dates) { d.ActivateAt, d.PutOff = 0, 0 })
@@ -149,9 +148,8 @@ func (v KeyVersion) underlying() KeyState {
 	return v.State
 }
 
-// stillSuspended is for a version that is about to be deactivated. A deactivated version decrypts, and only a resumption may give that back.
 func (v KeyVersion) stillSuspended() KeyVersion {
-	if v.underlying() == StateSuspended {
+	if v.underlying() == StateSuspended && v.Suspension == nil {
 		v.Suspension = &Suspension{v.ChangedIndex, v.Reason}
 	}
 	return v
