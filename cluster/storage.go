@@ -33,6 +33,7 @@ type disk struct {
 	snapshots raft.SnapshotStore
 	fault     *store.Fault
 	files     []io.Closer
+	bolt      store.Bolt // nil where the storage was given
 	// incarnation is how many processes the storage has seen, this one included.
 	incarnation uint64
 	sealed      *store.Store
@@ -80,7 +81,7 @@ func mountDisk(cfg *Config, log *slog.Logger) (_ *disk, err error) {
 		return nil, err
 	}
 	if file != nil {
-		d.files = append(d.files, file)
+		d.files, d.bolt = append(d.files, file), file
 	}
 	d.sealed = store.New(inner.Logs, inner.Stable, cfg.Sealer, acknowledged, d.fault)
 	d.stable, d.snapshots = d.sealed, store.NewSnapshots(inner.Snapshots, d.fault)
@@ -130,6 +131,14 @@ func (d *disk) stuck() error {
 	return nil
 }
 
+// gone: the node serves on, because its memory may be the last copy of the state.
+func (d *disk) gone() error {
+	if d.bolt == nil {
+		return nil
+	}
+	return d.bolt.Gone()
+}
+
 // caughtUp notes that the storage has everything again.
 func (d *disk) caughtUp() error { return errors.Join(d.sealed.Whole(), d.complete()) }
 
@@ -150,7 +159,7 @@ func latest(s raft.SnapshotStore) (*raft.SnapshotMeta, error) {
 // incarnationKey of the stable store.
 var incarnationKey = store.KeyIncarnation
 
-func openStorage(cfg *Config, log *slog.Logger) (*Storage, io.Closer, error) {
+func openStorage(cfg *Config, log *slog.Logger) (*Storage, store.Bolt, error) {
 	if cfg.Storage != nil {
 		return cfg.Storage, nil, nil
 	}

@@ -212,7 +212,7 @@ func (n *Node) Trouble() error {
 	if err := n.members.estranged.Load(); err != nil {
 		return *err
 	}
-	return nil
+	return n.disk.gone()
 }
 
 func nodes(servers []raft.Server) (all []NodeID) {

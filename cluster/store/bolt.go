@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,6 +24,22 @@ type Bolt interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
+	// Gone fails if the file has been deleted or replaced. Writing goes on without an error then, and is lost with the process.
+	Gone() error
+}
+
+type boltFile struct {
+	*raftboltdb.BoltStore
+	path   string
+	opened os.FileInfo
+}
+
+func (b boltFile) Gone() error {
+	there, err := os.Stat(b.path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(b.opened, there) {
+		return fmt.Errorf("%s was deleted or replaced, so this node forgets everything when it ends: save a backup now (conclave backup save), then restart one node at a time", b.path)
+	}
+	return nil
 }
 
 // OpenBolt opens or creates the file at path.
@@ -43,5 +61,9 @@ func OpenBolt(path string) (Bolt, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", path, err)
 	}
-	return b, nil
+	opened, err := os.Stat(path)
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return boltFile{b, path, opened}, nil
 }

@@ -297,6 +297,24 @@ func TestBoltIsLocked(t *testing.T) {
 	}
 }
 
+func TestADeletedFileIsNoticed(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "raft.db")
+	b, err := store.OpenBolt(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	if err := b.Gone(); err != nil {
+		t.Errorf("it is there: %v", err)
+	}
+	if err := os.Remove(path); err != nil || b.Gone() == nil {
+		t.Errorf("deleted: %v, %v", err, b.Gone())
+	}
+	if err := os.WriteFile(path, nil, 0o600); err != nil || b.Gone() == nil {
+		t.Errorf("replaced: %v, %v", err, b.Gone())
+	}
+}
+
 // failingSnapshots fail where told to.
 type failingSnapshots struct {
 	raft.SnapshotStore
