@@ -69,6 +69,9 @@ func PermitFor(op Action, c Class, k *Key, v KeyVersion, reason string) Permissi
 		return denyUse(CodeUnsupported, "only the public half of the key is here: %s is for whoever has the private one", op.Verb())
 	}
 	p := Permit(op, c, v, reason)
+	if k.PublicOnly && op == OpVerify && p.Warning != "" { // verifying is all that it does here, so a warning would stop nothing
+		return denyUse(CodeState, "the key version is %s, so what it signs is not accepted: check an old signature yourself, with its public half (conclave key public)", v.State)
+	}
 	if p.Allowed && op == OpExport && k.NeverExportable {
 		return denyUse(CodeState, "the key is never to be exported, which cannot be taken back")
 	}

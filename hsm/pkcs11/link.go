@@ -127,7 +127,7 @@ func (l *link) fault(err error) error {
 
 // lose seals the token because of err, and gives what callers are told.
 func (l *link) lose(err error) error {
-	reason := fmt.Errorf("%w: %w; it comes back by itself with the device, and is unsealed then", hsm.ErrLost, err)
+	reason := fmt.Errorf("%w: %w; it comes back by itself with the device; an unsealed node unseals it then, or else the custodians", hsm.ErrLost, err)
 	if l.lost.CompareAndSwap(nil, &reason) {
 		l.token.log.Error("the token is lost: keys are refused, the device is looked for again; check the device and its connection",
 			"serial", l.token.info.Serial, "err", err)

@@ -152,7 +152,10 @@ func whatStops(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyRequ
 	}
 	kept := "what they encrypted or authenticated stays readable for administrators who give a reason, which is logged (--reason)"
 	if hsm.Algorithm(k.GetAlgorithm()).Family() == hsm.FamilySign {
-		kept = "old signatures still verify, with a warning"
+		kept = "signatures still verify, with a warning: old ones, and those of a thief"
+		if k.GetPublicOnly() {
+			kept = "no signature verifies under them any more"
+		}
 	}
 	return fmt.Sprintf("%d of %d versions of key %s stop for good (%s), and this cannot be undone: nobody signs, encrypts or agrees with them again;\n%s.\nA new version takes over with: conclave key rotate %s",
 		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName()), nil

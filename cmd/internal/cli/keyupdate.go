@@ -107,6 +107,9 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 	if slices.ContainsFunc(req.GetSetLabels(), func(l *vaultpb.Label) bool { return l.GetName() == fsm.UsersLabel }) || slices.Contains(req.GetRemoveLabels(), fsm.UsersLabel) {
 		return nil, badArgument("the label users replaces all users, so --add-user and --remove-user do not go with it", "")
 	}
+	if i := slices.IndexFunc(u.add, func(name string) bool { return slices.Contains(u.remove, name) }); i >= 0 {
+		return nil, badArgument(u.add[i]+" is named with --add-user and with --remove-user", "one of them")
+	}
 	labels, revision := req.GetSetLabels(), req.GetRevision()
 	for tries := 1; ; tries++ {
 		reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()})
