@@ -48,6 +48,9 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 		if ofState && change.Action == ActionSuspend {
 			against = append(against, change.supersedes(x)...)
 		}
+		if move, ofClass := c.(SetKeyClass); ofClass && m.work.cluster.Hold != nil && slices.Contains(m.work.cluster.Hold.Lacking, classSubject(move.Class)) {
+			against = append(against, "class "+move.Class+" lacks a restriction")
+		}
 		part := e
 		part.Command = c
 		r, events := m.alone(index, part, first).settled()
@@ -58,6 +61,8 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 		switch {
 		case ofState && change.leaves(m.work.KeyRecord(change.Name)):
 			against = append(against, strings.TrimPrefix(r.Message+"; a version could still be used", "; "))
+		case ofState && r.Code == CodeNotFound && change.meaning() == ActionCompromise:
+			against = append(against, r.Message+", and it was compromised: do not store it again")
 		case ofState && r.Code != CodeOK, r.Code == CodeNotFound && about == clusterSubject: // it is in force already, or the backup has no such holder
 		case r.Code == CodeOK:
 			taken.Applied = true
@@ -119,7 +124,7 @@ func takes(s *State, c Command) ([]Command, string) {
 			return c.takes(k), keySubject(k.Name)
 		}
 	case SetKeyClass:
-		if k := living(c.Name); k != nil && k.Class != c.Class { // whatever it did then: the class may be narrowed later
+		if k := living(c.Name); k != nil && k.Class != c.Class { // also if it took nothing away: the class may be narrowed later
 			return []Command{c}, keySubject(k.Name)
 		}
 	case SetBudget:
@@ -129,7 +134,11 @@ func takes(s *State, c Command) ([]Command, string) {
 	case ExecuteDue:
 		if k := living(KeyName(c.Subject)); k != nil && c.restricts() {
 			c.Revision = k.Revision
-			if v, has := k.Version(c.Version); has && (c.Kind == DueDeactivate && v.State < StateDeactivated || c.Kind == DueProcessingEnd && v.State <= StateDeactivated && !v.processingEnded()) {
+			v, has := k.Version(c.Version)
+			if !has && c.Kind == DueDeactivate && k.PrimaryVersion().State == StateActive { // a later version has ended: this fails, and holds the key
+				return []Command{UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: new(s.now)}}, keySubject(k.Name)
+			}
+			if has && (c.Kind == DueDeactivate && v.State < StateDeactivated || c.Kind == DueProcessingEnd && v.State <= StateDeactivated && !v.processingEnded()) {
 				return []Command{c}, keySubject(k.Name)
 			}
 		}
@@ -182,7 +191,7 @@ func dismissals(s *State) (all []Command) {
 	return all
 }
 
-// takes is what of an update takes away from a key: who uses it, its export, or time. Each part stands by itself, because what is against one is not against the others.
+// takes is what of an update takes away from a key: who uses it, its export, or time. Each part is applied alone, so one that fails does not stop the others.
 func (c UpdateKey) takes(k *Key) (parts []Command) {
 	if c, less := c.takesRights(k); less {
 		parts = append(parts, c)
@@ -284,6 +293,9 @@ func (x *execution) hold(subject, why string) {
 	next := Hold{Index: x.index, Since: x.state.now, Named: true}
 	if x.state.cluster.Hold != nil {
 		next = *x.state.cluster.Hold
+	}
+	if strings.HasPrefix(subject, classSubject("")) && !slices.Contains(next.Lacking, subject) {
+		next.Lacking = append(slices.Clone(next.Lacking), subject)
 	}
 	var held []Key
 	x.state.keys.Scan(func(_ KeyName, k *Key) bool {

@@ -85,3 +85,96 @@ func TestAClassIsNarrowedAfterALowering(t *testing.T) {
 		t.Error("the key signs beyond its budget")
 	}
 }
+
+// TestAMoveAfterTheClassWasNarrowed: what could not be applied to a class holds the keys that come later, too.
+func TestAMoveAfterTheClassWasNarrowed(t *testing.T) {
+	l := afterBackup(t)
+	for _, s := range []*stage{l.stage, l.restored} {
+		s.must(fsm.CreateClass{Class: daily(1000000, 24*time.Hour)})
+	}
+	a := l.order(fsm.UpdateClass{Class: daily(5, time.Hour), Reason: "five an hour are enough"})
+	b := l.order(fsm.SetKeyClass{Name: "k", Class: "mine"})
+	was, is := l.key("k"), l.restored.key("k")
+	lw, li := l.m.State().Ledger().Limit(&was), l.restored.m.State().Ledger().Limit(&is)
+	if lw != li && l.restored.signs(1) {
+		t.Errorf("limit was %v, is %v, key is not held; update: %+v; move: %+v", lw, li, a, b)
+	}
+}
+
+func TestADrillPlansNothingThatATheftPutOff(t *testing.T) {
+	s := afterBackup(t).stage
+	id, at := s.key("k").ID, s.clock.Add(time.Hour)
+	s.must(fsm.RotateKey{ID: id, Name: "k", Version: 2, Material: material(1), ActivateAt: at})
+	s.must(ofK(fsm.ActionSuspend, 0, "theft"))
+	s.must(fsm.RotateKey{ID: id, Name: "k", Version: 3, Material: material(1), Suspended: true})
+	s.must(ofK(fsm.ActionSuspend, 0, "drill"))
+	s.must(ofK(fsm.ActionResume, 0, "drill over"))
+	s.clock = at.Add(time.Second)
+	for _, d := range s.m.State().Schedule().Due(s.clock, 9, nil) {
+		if d.Kind == fsm.DueActivate {
+			s.must(fsm.ExecuteDue{Due: d})
+		}
+	}
+	if s.signs(2) {
+		t.Errorf("v1 signs %t, v2 (stopped for the theft) signs", s.signs(1))
+	}
+}
+
+func TestTheEndOfALaterVersionIsNotLost(t *testing.T) {
+	l := afterBackup(t)
+	l.rotate()
+	end := l.clock.Add(time.Hour)
+	taken := l.order(fsm.UpdateKey{Name: "k", DeactivateAt: &end})
+	l.clock, l.restored.clock = end, end
+	taken = append(taken, l.order(fsm.ExecuteDue{Due: l.m.State().Schedule().Due(end, 1, nil)[0]})...)
+	if !l.signs(int(l.key("k").Primary)) && l.restored.signs(int(l.restored.key("k").Primary)) {
+		t.Errorf("the key had ended, and signs again: %+v", taken)
+	}
+}
+
+func partnersKey(name string, half byte) fsm.ImportPublicKey {
+	return fsm.ImportPublicKey{Key: fsm.CreateKey{ID: fsm.KeyID(uuid(name)), Name: fsm.KeyName(name), Algorithm: "ed25519", Material: fsm.Material{PublicKey: []byte{half}}}}
+}
+
+func TestTheTheftOfALaterVersionIsNotLost(t *testing.T) {
+	l := afterBackup(t)
+	l.must(partnersKey("p", 1))
+	l.restored.must(partnersKey("p", 1))
+	next := fsm.RotatePublicKey{Next: fsm.RotateKey{ID: l.key("p").ID, Name: "p", Version: 2, Material: fsm.Material{PublicKey: []byte{2}}}}
+	l.order(next)
+	taken := l.order(fsm.ChangeKey{Name: "p", Version: 2, Action: fsm.ActionRevoke, Reason: "key-compromise"})
+	if taken[0].Held == "" {
+		t.Errorf("nobody hears of it: %+v", taken)
+	}
+}
+
+func TestAHeldPartnersKeyVerifiesNothing(t *testing.T) {
+	l := afterBackup(t)
+	l.must(partnersKey("p", 1))
+	l.restored.must(partnersKey("p", 1))
+	end := l.clock.Add(time.Hour)
+	l.restored.clock = end.Add(time.Hour)
+	taken := l.order(fsm.UpdateKey{Name: "p", DeactivateAt: &end})
+	k, s := l.restored.key("p"), l.restored.m.State()
+	if p := s.Permit(fsm.OpVerify, &k, k.Versions[0], ""); !s.Cluster().Hold.Holds(&k) || p.Allowed {
+		t.Errorf("held (%+v), and verifies: %+v", taken, p)
+	}
+}
+
+// TestASuspensionStopsWhatIsBesideIt: a partner's version that is deactivated meanwhile, and the export of a version that waits for its date.
+func TestASuspensionStopsWhatIsBesideIt(t *testing.T) {
+	s := afterBackup(t).stage
+	s.must(partnersKey("p", 1))
+	s.must(fsm.ChangeKey{Name: "p", Action: fsm.ActionSuspend, Reason: "theft"})
+	s.must(fsm.ChangeKey{Name: "p", Action: fsm.ActionRevoke, Reason: "privilege-withdrawn"})
+	if k := s.key("p"); s.m.State().Permit(fsm.OpVerify, &k, k.Versions[0], "").Allowed {
+		t.Error("it verifies")
+	}
+	s.must(fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1), ActivateAt: s.clock.Add(time.Hour)})
+	s.must(ofK(fsm.ActionSuspend, 0, "theft"))
+	k, class := s.key("k"), fsm.Class{Name: "open", Export: true}
+	waiting := k.Versions[1]
+	if waiting.Exportable = true; fsm.PermitFor(fsm.OpExport, class, &k, waiting, "").Allowed {
+		t.Error("it is exported")
+	}
+}

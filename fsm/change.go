@@ -83,7 +83,8 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 			From: v.State.String(), To: to.String(), Reason: c.Reason, Detail: changeDetail(c, k.Versions[i]),
 		})
 	}
-	if c.Version == 0 {
+	earlier := c.Action == ActionResume && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Suspended().Index != 0 }) // it may have put the date off
+	if c.Version == 0 && !earlier {
 		for i, v := range k.Versions {
 			k.Versions[i] = v.replanned(x, &k, c.meaning())
 		}

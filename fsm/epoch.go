@@ -41,6 +41,7 @@ type Hold struct {
 	Classes []string `cbor:"3,keyasint,omitempty"` // but for those of these classes,
 	Labels  []Label  `cbor:"4,keyasint,omitempty"` // with one of these labels, or released by name (Key.ReleasedAt)
 	Named   bool     `cbor:"5,keyasint,omitempty"` // only those are held that were held by name (Key.HeldAt)
+	Lacking []string `cbor:"6,keyasint,omitempty"` // subjects of the classes that lack a restriction: a key that is moved there is held, too
 }
 
 // maxReleases bounds the classes and labels of a hold: every use of a key looks through them.
@@ -283,7 +284,7 @@ func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permissio
 	if !p.Allowed || !s.cluster.Hold.Holds(k) {
 		return p
 	}
-	if op.Deed().use == verifies {
+	if op.Deed().use == verifies && !k.onlyVerifies(op) {
 		p.Warning = "the key is held since a new epoch began: it may have been revoked in the former one"
 		return p
 	}

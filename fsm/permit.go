@@ -69,14 +69,24 @@ func PermitFor(op Action, c Class, k *Key, v KeyVersion, reason string) Permissi
 		return denyUse(CodeUnsupported, "only the public half of the key is here: %s is for whoever has the private one", op.Verb())
 	}
 	p := Permit(op, c, v, reason)
-	if k.PublicOnly && op == OpVerify && p.Warning != "" { // verifying is all that it does here, so a warning would stop nothing
-		return denyUse(CodeState, "the key version is %s, so what it signs is not accepted: check an old signature yourself, with its public half (conclave key public)", v.State)
+	if p.Allowed && k.onlyVerifies(op) && (v.Paused() || v.State != StateActive && v.State != StateDeactivated) {
+		state := v.State
+		if v.Paused() {
+			state = StateSuspended
+		}
+		return denyUse(CodeState, "the key version is %s, so what it signs is not accepted: check an old signature yourself, with its public half (conclave key public)", state)
+	}
+	if p.Allowed && op == OpExport && v.State == StatePreActive && k.suspension().Index != 0 {
+		return denyUse(CodeState, "the key is suspended: its material is not exported; %s", remedy(StateSuspended))
 	}
 	if p.Allowed && op == OpExport && k.NeverExportable {
 		return denyUse(CodeState, "the key is never to be exported, which cannot be taken back")
 	}
 	return p
 }
+
+// onlyVerifies: a partner's key has no other use here, so a warning in the place of a refusal would stop nothing.
+func (k *Key) onlyVerifies(op Action) bool { return k.PublicOnly && op == OpVerify }
 
 func allowUse() Permission { return Permission{Allowed: true} }
 
@@ -156,7 +166,7 @@ func permitSuspended(op Action, c Class, reason string) Permission {
 	switch {
 	case !c.DecryptWhileSuspended:
 		return denyUse(CodeState, "the key version is suspended and class %s does not permit %s until it is resumed; %s", c.Name, op.Verb(), remedy(StateSuspended))
-	case reason == "":
+	case strings.TrimSpace(reason) == "":
 		return denyUse(CodeState, "the key version is suspended: class %s permits %s only with a reason", c.Name, op.Verb())
 	default:
 		return allowUse()
