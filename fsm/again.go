@@ -33,11 +33,13 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 		return Taken{Applied: true}, m.outliveAuthority(m.alone(index, e, first))
 	}
 	parts, about := takes(m.work, e.Command)
-	if len(parts) == 0 {
-		return Taken{}, nil
-	}
 	var taken Taken
 	var against []string
+	if subject := putsOff(m.work, e.Command); subject != "" {
+		about, against = subject, []string{"it put an end off, which would come too soon, and for good: do that again"}
+	} else if len(parts) == 0 {
+		return Taken{}, nil
+	}
 	x := m.alone(index, e, first)
 	for _, c := range parts {
 		change, ofState := c.(ChangeKey)
@@ -76,6 +78,23 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 	why := strings.Join(against, "; ")
 	x.hold(about, why)
 	return Taken{Held: about, Why: why}, x.events
+}
+
+// putsOff is the key or the class whose end a command has put off; empty if there is none. That gives time, so it is not repeated; but a key that has ended is lost.
+func putsOff(s *State, c Command) string {
+	switch c := c.(type) {
+	case UpdateKey:
+		if k := s.KeyRecord(c.Name); k != nil && c.DeactivateAt != nil && !s.Schedule().finalEnd(k).IsZero() && cmp.Or(c.Version, k.Primary) == k.Primary {
+			if d := k.PrimaryVersion().Dates; d != nil && !d.DeactivateAt.IsZero() && (c.DeactivateAt.IsZero() || c.DeactivateAt.After(d.DeactivateAt)) {
+				return keySubject(k.Name)
+			}
+		}
+	case UpdateClass:
+		if was := s.Classes().Record(c.Class.Name); was != nil && longer(c.Class.OriginatorPeriod, was.OriginatorPeriod) {
+			return classSubject(was.Name)
+		}
+	}
+	return ""
 }
 
 // outlives reports whether a command means that the backup's authority must be replaced. Its key is not ended: it vouches for the next one.

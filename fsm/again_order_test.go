@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -176,5 +177,37 @@ func TestASuspensionStopsWhatIsBesideIt(t *testing.T) {
 	waiting := k.Versions[1]
 	if waiting.Exportable = true; fsm.PermitFor(fsm.OpExport, class, &k, waiting, "").Allowed {
 		t.Error("it is exported")
+	}
+}
+
+// TestAnEndThatWasPutOffDoesNotCome: a deactivation is for good, so the key is held, and its end waits until somebody has looked at it.
+func TestAnEndThatWasPutOffDoesNotCome(t *testing.T) {
+	soon, late := opening.Add(48*time.Hour), opening.Add(365*24*time.Hour)
+	short := fsm.Class{Name: "mine", OriginatorPeriod: 48 * time.Hour, MinDestroyWait: 30 * 24 * time.Hour, Lease: fsm.LeaseLeased, UsageLog: fsm.UsageBuffered, RotateEvery: 24 * time.Hour}
+	long := short
+	long.OriginatorPeriod = 365 * 24 * time.Hour
+	for _, all := range [][]fsm.Command{
+		{fsm.UpdateKey{Name: "k", DeactivateAt: &soon}, fsm.UpdateKey{Name: "k", DeactivateAt: &late}},
+		{fsm.CreateClass{Class: short}, fsm.SetKeyClass{Name: "k", Class: "mine"}, fsm.UpdateClass{Class: long, Reason: "longer"}},
+	} {
+		l, last := afterBackup(t), all[len(all)-1]
+		for _, c := range all[:len(all)-1] {
+			l.must(c)
+			l.restored.must(c)
+		}
+		l.order(last)
+		r := l.restored
+		r.clock = soon.Add(time.Hour)
+		ends := func() []fsm.Due {
+			return slices.DeleteFunc(r.m.State().Schedule().Due(r.clock, 9, nil), func(d fsm.Due) bool { return d.Kind != fsm.DueDeactivate })
+		}
+		if due := ends(); len(due) > 0 || r.signs(1) {
+			t.Fatalf("%T: it signs %t, and %v is due", last, r.signs(1), due)
+		}
+		r.must(last)
+		r.must(fsm.ReleaseKeys{Name: "k"})
+		if due := ends(); len(due) > 0 || !r.signs(1) {
+			t.Errorf("%T: it signs %t, and %v is due", last, r.signs(1), due)
+		}
 	}
 }

@@ -70,7 +70,7 @@ func (c UpdateClass) apply(x *execution) error {
 	if err := x.checkClassChange(is, was, c.Reason, func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) }); err != nil {
 		return err
 	}
-	if narrows(is, was) {
+	if narrows(is, was) || longer(is.OriginatorPeriod, was.OriginatorPeriod) { // a restore must hear of an end that was put off
 		if err := x.roomForBarrier(); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func (d *dialect) epoch() fsm.Command {
 		Epoch: uint32(d.number("epoch", uint64(s.Cluster().Epoch)+1)), Base: d.number("base", s.Applied()), Size: tree.Size, Root: tree.Root,
 		Complete: d.has("complete"), Reason: d.option("reason", "n2 and n3 burnt"),
 	}
-	if c.Expires = s.Time().Add(time.Hour); d.has("expired") {
+	if c.Expires = max(s.Time(), d.clock).Add(time.Hour); d.has("expired") {
 		c.Expires = s.Time().Add(-time.Millisecond)
 	}
 	if d.has("newcomer") {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,6 +89,7 @@ func (c BeginEpoch) apply(x *execution) error {
 		x.dismissAdministrators(newEpoch)
 	}
 	if !c.Complete || c.Newcomer != nil {
+		c.endNothing(x)
 		x.state.cluster.Unaccounted = x.state.now
 		x.state.ledger.Since = x.state.now // nobody may read "unused" of a key that was used in what is lost
 	}
@@ -215,6 +217,26 @@ func (c BeginEpoch) destroyNothing(x *execution) {
 	})
 	for _, k := range ordered {
 		k.awaitOrder(x)
+	}
+}
+
+// endNothing holds the keys whose end has come since the state was saved. Somebody may have put it off, and a wallet that was deactivated never signs again.
+func (c BeginEpoch) endNothing(x *execution) {
+	var ending []Key
+	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+		if end := x.state.Schedule().finalEnd(k); !end.IsZero() && !end.After(x.state.now) {
+			ending = append(ending, *k)
+		}
+		return true
+	})
+	for _, k := range ending {
+		x.emit(Event{
+			Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: k.Primary,
+			Reason: "its end has passed, and somebody may have put it off: do that again, or it ends when it is released",
+		})
+		k.HeldAt, k.ReleasedAt, k.Revision = x.index, 0, x.index
+		x.state.setKey(k)
+		x.state.cluster.Hold = cmp.Or(x.state.cluster.Hold, &Hold{Index: x.index, Since: x.state.now, Named: true})
 	}
 }
 

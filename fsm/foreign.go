@@ -150,6 +150,7 @@ func (c TrustAuthority) apply(x *execution) error {
 	from := ""
 	if before != nil {
 		from, a.Denied = before.Match, before.Denied
+		before.bequeath(x)
 	}
 	x.state.foreign.Set(a.Name, &a)
 	sums := make([]string, len(a.Certificates))
@@ -209,6 +210,19 @@ type DistrustAuthority struct {
 	Reason string `cbor:"2,keyasint,omitempty"`
 }
 
+// bequeath hands the denied certificates to the other rules for the same company, before this one ends or gets other certificates.
+func (a *ForeignAuthority) bequeath(x *execution) {
+	for _, sibling := range x.state.Foreign().siblings(a) {
+		heir := *sibling
+		for _, d := range a.Denied {
+			if _, has := heir.Denies(d.Serial, ""); d.Serial != "" && !has {
+				heir.Denied = append(slices.Clip(heir.Denied), d)
+			}
+		}
+		x.state.foreign.Set(heir.Name, &heir)
+	}
+}
+
 func (c DistrustAuthority) apply(x *execution) error {
 	a, err := x.foreignNamed(c.Name)
 	if err != nil {
@@ -221,15 +235,7 @@ func (c DistrustAuthority) apply(x *execution) error {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name))
-	for _, sibling := range x.state.Foreign().siblings(&a) {
-		heir := *sibling
-		for _, d := range a.Denied {
-			if _, has := heir.Denies(d.Serial, ""); d.Serial != "" && !has {
-				heir.Denied = append(slices.Clip(heir.Denied), d)
-			}
-		}
-		x.state.foreign.Set(heir.Name, &heir)
-	}
+	a.bequeath(x)
 	x.state.foreign.Delete(a.Name)
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
 	return nil

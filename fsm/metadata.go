@@ -175,8 +175,8 @@ func (c UpdateKey) apply(x *execution) error {
 	if len(told) == 0 {
 		return invalid("the update of key %s changes nothing", old.Name)
 	}
-	if len(c.takes(&old)) == 0 {
-		x.command = nil
+	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" {
+		x.gives()
 	} else if c.Version == 0 && (c.ActivateAt != nil || c.DeactivateAt != nil) { // the log names the version: a backup may have another primary one
 		c.Version = old.Primary
 		if x.command, err = EncodeCommand(c); err != nil || len(x.command) > maxRestriction {

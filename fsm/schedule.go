@@ -108,6 +108,9 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 				own(v, DueActivate, v.Dates.ActivateAt)
 			}
 		case StateActive, StateSuspended:
+			if k.heldByName() { // nobody uses it, and its end waits for whoever releases it
+				continue
+			}
 			if v.Dates != nil && !v.Dates.DeactivateAt.IsZero() {
 				own(v, DueDeactivate, v.Dates.DeactivateAt)
 			}
@@ -194,6 +197,14 @@ func (s Schedule) Calendar(k *Key) Calendar {
 		}
 	}
 	return c
+}
+
+// finalEnd is when the primary version ends, of a key whose versions do not replace each other; zero: on no date.
+func (s Schedule) finalEnd(k *Key) Time {
+	if k.Destroyed() || k.renews() || k.Name.Own() {
+		return 0
+	}
+	return s.Calendar(k).Versions[k.Primary-1].Originator
 }
 
 // earlier of two dates, of which the first may be none.
