@@ -94,7 +94,7 @@ the place of those in CONCLAVE_CERT and CONCLAVE_KEY (or --cert and --key), or g
 The certificate of the cluster's authority (CONCLAVE_CACERT) is replaced too if that is another one by now, also when your own is good for long enough.
 
 The old certificate stays valid until its end, so that programs which have it loaded go on; --revoke-old ends it at once. If somebody may have a copy of your key, he may have renewed it, too: --revoke-others ends every
-certificate of your role and name but the new one, and the tokens that are bound to their keys; of an administrator all tokens. From cron:
+certificate of your role and name but the new one, and the tokens that are bound to their keys; of an administrator all tokens. A token that is bound to the old key does not work with the new one. From cron:
 
   conclave pki renew --if-within 30d`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return renew(e, cmd, r) },
