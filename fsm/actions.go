@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"reflect"
@@ -70,6 +71,13 @@ const (
 	Replaces
 	// Admits: it lets somebody in. No API token may do that, or its thief would stay when it is revoked.
 	Admits
+	// Officers and Operators: the role security-officer, or operator, has it. See Role.Has.
+	Officers
+	Operators
+	// Governs: no deny takes it from an administrator. See Grant.Covers.
+	Governs
+	// Mends: it can change who approves. Where too few approvers are left for it, as many custodians as the threshold approve instead.
+	Mends
 )
 
 // usage says what a use of a key is by NIST SP 800-57 Part 1 Rev. 5 §7: the rules for states differ. See Permit.
@@ -99,6 +107,8 @@ const (
 	OpExport        Action = "key.export"
 	OpRewrap        Action = "key.rewrap"
 	OpCertify       Action = "key.certify"
+	OpSealFactor    Action = "key.seal-factor"
+	OpOpenFactor    Action = "key.open-factor"
 )
 
 // What follows from other actions, and is named in more than one place.
@@ -106,6 +116,9 @@ const (
 	endCeremony   Action = "ceremony.done"
 	abortCeremony Action = "ceremony.abort"
 )
+
+// ActionGrant is what it takes to give somebody a right, by a grant or by the label users.
+const ActionGrant Action = "grant.change"
 
 // What only reads.
 const (
@@ -119,6 +132,7 @@ const (
 	ReadNodes        Action = "node.list"
 	ReadCeremonies   Action = "ceremony.get"
 	ReadStatus       Action = "cluster.status"
+	ReadLockdowns    Action = "cluster.lockdowns"
 	ReadMetrics      Action = "cluster.metrics"
 	ReadAuthority    Action = "cluster.get-authority"
 	ReadLog          Action = "log.list"
@@ -126,6 +140,12 @@ const (
 	ProveLog         Action = "log.prove"
 	ReadUses         Action = "usage.list"
 	SaveBackup       Action = "cluster.backup"
+	ReadGrants       Action = "grant.get"
+	ListGrants       Action = "grant.list"
+	ReadGroups       Action = "group.list"
+	ReadApprovals    Action = "approval.list"
+	ReadRequests     Action = "request.list"
+	ReadProvider     Action = "authority.get-provider"
 )
 
 // Deed is a row of the table of actions: everything that is true of one.
@@ -134,7 +154,7 @@ type Deed struct {
 	Does     string // for people
 	Who      Right
 	Traits   Trait
-	Approval string // that a class can demand for it, see ApprovalOperations; empty: none
+	Approval string // that a class or the cluster can demand for it, see ApprovalOperations; empty: none
 
 	use     usage     // of uses of a key
 	number  EntryType // of a command in the log; 0: it writes none. Numbers are never reused
@@ -156,11 +176,12 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"cluster.init", "found a cluster", Leaders, Reported, "", 0, 1, InitCluster{}},
 	{"cluster.status", "show the cluster and its nodes", Everybody, 0, "", 0, 0, nil},
 	{ReadMetrics, "read a node's metrics", Everybody, 0, "", 0, 0, nil},
-	{"cluster.seal", "make every node forget the master", Administrators, Restricts | Rescues, "", 0, 17, SealCluster{}},
+	{ReadLockdowns, "show the lockdowns", Overseers, 0, "", 0, 0, nil},
+	{"cluster.seal", "make every node forget the master", Administrators, Restricts | Rescues | Officers | Operators, "", 0, 17, SealCluster{}},
 	{"cluster.epoch", "begin anew with what is left of a cluster that was lost", Leaders, Restricts | Reported, "", 0, 70, BeginEpoch{}},
-	{"cluster.level", "raise the feature level", Administrators, 0, "", 0, 24, RaiseFeatureLevel{}},
-	{SaveBackup, "save a backup, which only custodians can open", Administrators, 0, "", 0, 0, nil},
-	{"cluster.confirm-clock", "say that the nodes' clocks are right after all of them jumped", Administrators, Rescues, "", 0, 25, ConfirmClock{}},
+	{"cluster.level", "raise the feature level", Administrators, Operators, "", 0, 24, RaiseFeatureLevel{}},
+	{SaveBackup, "save a backup, which only custodians can open", Administrators, Operators, "", 0, 0, nil},
+	{"cluster.confirm-clock", "say that the nodes' clocks are right after all of them jumped", Administrators, Rescues | Operators, "", 0, 25, ConfirmClock{}},
 	{"cluster.keep-time", "have the log tell the time while nothing else happens", Leaders, Reported, "", 0, 26, KeepTime{}},
 
 	{ReadAuthority, "show the authority by which clients know nodes", Everybody, 0, "", 0, 0, nil},
@@ -168,15 +189,15 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"cluster.gossip-key", "give the members another key for gossip, because somebody left", Leaders, Reported, "", 0, 47, ReplaceGossipKey{}},
 
 	{"node.list", "show the members", Everybody, 0, "", 0, 0, nil},
-	{"node.token", "make a join token", Administrators, Admits, "", 0, 2, CreateJoinToken{}},
+	{"node.token", "make a join token", Administrators, Admits, "admit", 0, 2, CreateJoinToken{}},
 	{"node.admit", "let a node join with its token", Members, Reported, "", 0, 3, AdmitNode{}},
 	{"node.move", "say at which addresses a node is called", Members, Reported, "", 0, 22, MoveNode{}},
 	{"node.device", "say what a node's HSM can do", Members, Reported, "", 0, 23, DescribeDevice{}},
 	{"node.unseal", "say that a node has opened the master", Members, Reported, "", 0, 13, RecordNodeUnsealed{}},
 	{"node.certify", "say that the authority has signed a node's certificate", Members, Reported, "", 0, 45, CertifyNode{}},
-	{"node.drain", "take a node out of service", Administrators, Restricts | Rescues, "", 0, 40, DrainNode{}},
-	{"node.undrain", "put a node back in service", Administrators, 0, "", 0, 41, UndrainNode{}},
-	{"node.remove", "take a node out of the cluster", Administrators, Restricts | Rescues, "", 0, 42, RemoveNode{}},
+	{"node.drain", "take a node out of service", Administrators, Restricts | Rescues | Operators, "", 0, 40, DrainNode{}},
+	{"node.undrain", "put a node back in service", Administrators, Operators, "", 0, 41, UndrainNode{}},
+	{"node.remove", "take a node out of the cluster", Administrators, Restricts | Rescues | Operators, "", 0, 42, RemoveNode{}},
 	{"node.reserve-use", "reserve uses of a key for a node, within the usage limit", Members, Reported | Foreseen, "", 0, 61, ReserveUse{}},
 	{"node.return-use", "give back what a node reserved", Members, Reported, "", 0, 62, ReturnUse{}},
 	{"node.record-use", "say how often a node used keys", Members, Reported, "", 0, 63, RecordUse{}},
@@ -186,18 +207,40 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"node.token-expire", "a join token has expired", ByItself, 0, "", 0, 0, nil},
 
 	{"certificate.list", "show the certificates of clients", Overseers, 0, "", 0, 0, nil},
-	{"certificate.issue", "issue a client's certificate", Holders, Foreseen | Grows | Admits, "", 0, 4, RecordCertificate{}},
+	{"certificate.issue", "issue a client's certificate", Holders, Foreseen | Grows | Admits, approveGrant, 0, 4, RecordCertificate{}},
 	{"certificate.revoke", "take a role, or one certificate, away", Holders, Restricts | Rescues | Foreseen, "", 0, 5, RevokeCertificates{}},
 
 	{ReadTokens, "show the API tokens", Overseers, 0, "", 0, 0, nil},
-	{"token.create", "make an API token", Administrators, Foreseen | Grows | Admits, "", 0, 80, CreateToken{}},
+	{"token.create", "make an API token", Administrators, Foreseen | Grows | Admits, approveGrant, 0, 80, CreateToken{}},
 	{"token.renew", "have an API token last longer", Holders, Foreseen, "", 0, 81, RenewToken{}},
 	{"token.revoke", "end an API token", Holders, Restricts | Rescues | Foreseen, "", 0, 82, RevokeToken{}},
 
 	{ReadTrusted, "show the foreign authorities that are trusted", Overseers, 0, "", 0, 0, nil},
-	{"authority.trust", "trust a foreign authority, by a rule", Administrators, Restricts | Admits, "", 0, 48, TrustAuthority{}},
-	{"authority.distrust", "trust a foreign authority no more", Administrators, Restricts | Rescues, "", 0, 49, DistrustAuthority{}},
-	{"authority.deny", "refuse one certificate or identity of a foreign authority, or accept it again", Administrators, Restricts | Rescues, "", 0, 53, DenyForeign{}},
+	{"authority.trust", "trust a foreign authority, by a rule", Administrators, Restricts | Admits, approveGrant, 0, 48, TrustAuthority{}},
+	{"authority.distrust", "trust a foreign authority no more", Administrators, Restricts | Rescues | Officers, "", 0, 49, DistrustAuthority{}},
+	{"authority.deny", "refuse one certificate or identity of a foreign authority, or accept it again", Administrators, Restricts | Rescues | Officers, approveGrant, 0, 53, DenyForeign{}},
+
+	{ReadProvider, "show where to log in; it needs no credential", Everybody, 0, "", 0, 0, nil},
+	{"token.login", "open a session for whom a provider vouches", Members, Reported | Foreseen, "", 0, 83, OpenSession{}},
+
+	{"factor.enrol", "enrol one's own second factor", Everybody, NeedsMaster | Foreseen, "", 0, 84, EnrolFactor{}},
+	{"factor.verify", "show one's own second factor", Everybody, NeedsMaster | Foreseen, "", 0, 85, VerifyFactor{}},
+	{"factor.reset", "forget somebody's second factor", Holders, Restricts | Foreseen, approveReset, 0, 86, ResetFactor{}},
+
+	{ListGrants, "list the grants that one may see, and ask what one may do", Everybody, 0, "", 0, 0, nil},
+	{ReadGrants, "see the grants of others, and ask what they may do", Overseers, Governs, "", 0, 0, nil},
+	{ActionGrant, "grant, deny, and remove either", Administrators, Restricts | Officers | Governs, approveGrant, 0, 90, ChangeGrants{}},
+	{"grant.start-review", "put grants up for review", Administrators, Officers, "", 0, 91, StartReview{}},
+	{"grant.review", "confirm or revoke grants, with a signature", Administrators, Restricts | Officers, "", 0, 92, DecideReview{}},
+	{ReadGroups, "show the groups", Overseers, Governs, "", 0, 0, nil},
+	{"group.change", "add members to a group, and remove them", Administrators, Restricts | Officers | Governs | Mends, approveGrant, 0, 93, ChangeGroup{}},
+
+	{ReadApprovals, "show what the cluster and its classes demand approval for", Everybody, 0, "", 0, 0, nil},
+	{"approval.require", "say what needs whose approval in the whole cluster", Administrators, Restricts | Officers | Governs | Mends, "", 0, 94, RequireApproval{}},
+	{ReadRequests, "show the requests that one has made or can approve; with log.list, all", Everybody, 0, "", 0, 0, nil},
+	{"request.decide", "approve or reject a request, with a signature", Everybody, Foreseen, "", 0, 95, DecideRequest{}},
+	{"request.open", "a command waits for approval", ByItself, 0, "", 0, 0, nil},
+	{"request.end", "a request was executed, rejected or withdrawn, or is outdated", ByItself, 0, "", 0, 0, nil},
 
 	{"ceremony.get", "show ceremonies, rosters and sealed shares", Attendants, 0, "", 0, 0, nil},
 	{"ceremony.genesis", "begin the ceremony that makes the master", Administrators, Admits, "", 0, 6, StartGenesis{}},
@@ -208,7 +251,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"ceremony.unseal", "begin an unseal", Attendants, Signed | Foreseen | Rescues, "", 0, 11, StartUnseal{}},
 	{"ceremony.share", "say whether a custodian's share is good", Members, Reported, "", 0, 12, RecordShareVerdict{}},
 	{"ceremony.abort", "end a ceremony", Conveners, Rescues, "", 0, 14, AbortCeremony{}},
-	{"ceremony.roster", "propose the next roster", Attendants, Signed | Foreseen, "", 0, 15, StartRoster{}},
+	{"ceremony.roster", "propose the next roster", Attendants, Signed | Foreseen, "roster", 0, 15, StartRoster{}},
 	{"ceremony.sign-roster", "sign the proposed roster", Attendants, Signed | Foreseen, "", 0, 16, SignRoster{}},
 	{"ceremony.appoint", "propose a new administrator to the custodians", Conveners, Signed | Foreseen | Rescues, "", 0, 43, StartAppointment{}},
 	{"ceremony.sign-appointment", "sign for the proposed administrator", Attendants, Signed | Foreseen | Rescues | Restricts, "", 0, 44, SignAppointment{}},
@@ -218,30 +261,33 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 
 	{"class.get", "show classes", Everybody, 0, "", 0, 0, nil},
 	{"class.check", "show what a change of class would do", Overseers, 0, "", 0, 0, nil},
-	{"class.create", "make a class", Administrators, Grows | Replaces, "", 0, 30, CreateClass{}},
-	{"class.update", "change a class", Administrators, Restricts, "update", 0, 31, UpdateClass{}},
-	{"class.delete", "delete a class", Administrators, 0, "update", 0, 32, DeleteClass{}},
+	{"class.create", "make a class", Administrators, Grows | Replaces | Officers, "", 0, 30, CreateClass{}},
+	{"class.update", "change a class", Administrators, Restricts | Officers | Mends, "update", 0, 31, UpdateClass{}},
+	{"class.delete", "delete a class", Administrators, Officers, "update", 0, 32, DeleteClass{}},
 
 	{"key.get", "show a key, its history and public halves", KeyReaders, 0, "", 0, 0, nil},
 	{"key.list", "list the keys that one may see", Everybody, 0, "", 0, 0, nil},
-	{"key.create", "make a key", Administrators, NeedsMaster | Grows, "create", 0, 18, CreateKey{}},
-	{"key.import", "bring a key in", Administrators, NeedsMaster | Grows, "create", 0, 50, ImportKey{}},
-	{"key.import-public", "store the public half of somebody else's key", Administrators, Grows, "create", 0, 72, ImportPublicKey{}},
-	{"key.rotate-public", "store their next public key as a new version", Administrators, Grows, "rotate", 0, 73, RotatePublicKey{}},
-	{"key.rotate", "make a new version", Administrators, NeedsMaster | Grows, "rotate", 0, 19, RotateKey{}},
-	{"key.update", "change what is said of a key", Administrators, Restricts | Grows, "update", 0, 34, UpdateKey{}},
-	{"key.set-class", "give a key another class", Administrators, Restricts, "update", 0, 33, SetKeyClass{}},
-	{"key.budget", "limit how much a key is used", Administrators, Restricts, "update", 0, 60, SetBudget{}},
-	{ActionActivate, "activate a version before its date", Administrators, 0, "activate", 0, 20, ChangeKey{Action: ActionActivate}},
-	{ActionSuspend, "stop every use for now", Administrators, Restricts | Rescues, "", 0, 20, ChangeKey{Action: ActionSuspend}},
-	{ActionResume, "end a suspension", Administrators, 0, "resume", 0, 20, ChangeKey{Action: ActionResume}},
-	{"key.release", "let keys be used again that are held since a new epoch began", Administrators, 0, "", 0, 71, ReleaseKeys{}},
-	{ActionDeactivate, "end new protection for good", Administrators, Restricts | Rescues, "deactivate", 0, 20, ChangeKey{Action: ActionDeactivate}},
-	{ActionCompromise, "report a compromise", Administrators, Restricts | Rescues, "", 0, 20, ChangeKey{Action: ActionCompromise}},
-	{ActionRevoke, "deactivate a key or report a compromise, as the reason says", Administrators, Restricts | Rescues, "deactivate", 0, 20, ChangeKey{Action: ActionRevoke}},
-	{ActionDestroy, "schedule a destruction", Administrators, Restricts, "destroy", 0, 20, ChangeKey{Action: ActionDestroy}},
-	{ActionCancelDestroy, "cancel a scheduled destruction", Administrators, 0, "cancel-destroy", 0, 20, ChangeKey{Action: ActionCancelDestroy}},
-	{"key.exception", "open what a key protected although its state forbids it", Administrators, 0, "", 0, 52, RecordException{}},
+	{"key.create", "make a key", Administrators, NeedsMaster | Grows | Operators, "create", 0, 18, CreateKey{}},
+	{"key.import", "bring a key in", Administrators, NeedsMaster | Grows | Operators, "create", 0, 50, ImportKey{}},
+	{"key.import-public", "store the public half of somebody else's key", Administrators, Grows | Operators, "create", 0, 72, ImportPublicKey{}},
+	{"key.rotate-public", "store their next public key as a new version", Administrators, Grows | Operators, "rotate", 0, 73, RotatePublicKey{}},
+	{"key.rotate", "make a new version", Administrators, NeedsMaster | Grows | Officers | Operators, "rotate", 0, 19, RotateKey{}},
+	{"key.update", "change what is said of a key", Administrators, Restricts | Grows | Officers, "update", 0, 34, UpdateKey{}},
+	{"key.set-class", "give a key another class", Administrators, Restricts | Officers, "update", 0, 33, SetKeyClass{}},
+	{"key.budget", "limit how much a key is used", Administrators, Restricts | Officers, "update", 0, 60, SetBudget{}},
+	{ActionActivate, "activate a version before its date", Administrators, Officers | Operators, "activate", 0, 20, ChangeKey{Action: ActionActivate}},
+	{ActionSuspend, "stop every use for now", Administrators, Restricts | Rescues | Officers | Operators, "", 0, 20, ChangeKey{Action: ActionSuspend}},
+	{ActionResume, "end a suspension", Administrators, Officers, "resume", 0, 20, ChangeKey{Action: ActionResume}},
+	{"key.release", "let keys be used again that are held since a new epoch began", Administrators, Officers, "restore", 0, 71, ReleaseKeys{}},
+	{ActionDeactivate, "end new protection for good", Administrators, Restricts | Rescues | Officers, "deactivate", 0, 20, ChangeKey{Action: ActionDeactivate}},
+	{ActionCompromise, "report a compromise", Administrators, Restricts | Rescues | Officers, "", 0, 20, ChangeKey{Action: ActionCompromise}},
+	{ActionRevoke, "deactivate a key or report a compromise, as the reason says", Administrators, Restricts | Rescues | Officers, "deactivate", 0, 20, ChangeKey{Action: ActionRevoke}},
+	{ActionDestroy, "schedule a destruction", Administrators, Restricts | Officers, "destroy", 0, 20, ChangeKey{Action: ActionDestroy}},
+	{ActionCancelDestroy, "cancel a scheduled destruction", Administrators, Officers, "cancel-destroy", 0, 20, ChangeKey{Action: ActionCancelDestroy}},
+	{"key.exception", "open what a key protected although its state forbids it", Administrators, Officers, "exception", 0, 52, RecordException{}},
+	{"key.lockdown", "suspend all keys of a class, a label or an owner", Administrators, Restricts | Rescues | Officers, "", 0, 96, StartLockdown{}},
+	{"key.lift-lockdown", "end that", Administrators, Officers, approveLift, 0, 97, LiftLockdown{}},
+	{"key.approved-use", "spend the approval of a use that one may make", Everybody, Foreseen, "", 0, 98, UseKey{}},
 	{"key.due", "do what a date in a key's life, a token or a ceremony demands", Leaders, Restricts | Reported, "", 0, 35, ExecuteDue{}},
 	{"key.erased", "say that a node has erased a destroyed version", Members, Reported, "", 0, 36, RecordErasure{}},
 	{"key.hold", "a key, or its destruction, waits for an administrator, because a cluster has lost its latest entries", ByItself, 0, "", 0, 0, nil},
@@ -264,6 +310,8 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{OpDecapsulate, "open an encapsulated secret", KeyUsers, NeedsMaster | Counted, ApprovalUse, processes, 0, nil},
 	{OpEncryptPublic, "encrypt with the public half", KeyUsers, 0, "", protects, 0, nil},
 	{OpCertify, "sign a node's certificate with the authority's key", Nodes, NeedsMaster | Counted, "", protects, 0, nil},
+	{OpSealFactor, "encrypt the secret of a second factor", Nodes, NeedsMaster, "", protects, 0, nil},
+	{OpOpenFactor, "decrypt it, to check a code", Nodes, NeedsMaster, "", processes, 0, nil},
 	{OpExport, "hand a key out, wrapped to a recipient", Administrators, NeedsMaster | Counted, "export", exports, 51, ExportKey{}},
 
 	{"log.list", "read the lifecycle log", Overseers, 0, "", 0, 0, nil},
@@ -351,23 +399,58 @@ func (s *State) Grows(c Command) bool {
 	return DeedOf(c).Has(Grows)
 }
 
-// ApprovalOperations lists what may need approval. What takes a right away in an emergency (suspend, compromise) is not among
-// them: whoever sees the fire must not look for a second person first.
-func ApprovalOperations() []string {
-	var all []string
-	for d := range Deeds() {
-		if d.Approval != "" && !slices.Contains(all, d.Approval) {
-			all = append(all, d.Approval)
-		}
+// Roles are the bundles of actions that a grant can name. A certificate of an administrator or an auditor has its role on Everything, and the label users of a key
+// gives RoleUser on that key.
+func Roles() []Role {
+	return []Role{RoleAdministrator, RoleOfficer, RoleOperator, RoleAuditor, RoleUser}
+}
+
+// Has reports whether the role's bundle has an action.
+func (r Role) Has(d *Deed) bool {
+	switch r {
+	case RoleAdministrator:
+		return d.Grantable()
+	case RoleOfficer:
+		return d.Has(Officers) || RoleAuditor.Has(d)
+	case RoleOperator:
+		return d.Has(Operators) || d.Who == KeyReaders
+	case RoleAuditor:
+		return d.Who == Overseers || d.Who == KeyReaders
+	case RoleUser:
+		return d.Who == KeyUsers || d.Who == KeyReaders
 	}
-	slices.Sort(all)
-	return all
+	return false
+}
+
+// Grantable reports whether grants give and deny the action. What lets somebody in takes the signature of an administrator's certificate instead.
+func (d *Deed) Grantable() bool {
+	return slices.Contains([]Right{Administrators, Overseers, KeyUsers, KeyReaders}, d.Who) && !d.Has(Admits)
+}
+
+// Scoped reports whether a grant can give the action for some keys only.
+func (d *Deed) Scoped() bool { return d.Action.On() == "key" || d.Action.On() == "grant" }
+
+// grantedAs has the actions that are another one's form, so that no deny can be got round by choosing the form.
+var grantedAs = map[Action]Action{
+	OpEncryptPublic: OpEncrypt, "key.import-public": "key.import", "key.rotate-public": "key.rotate", ActionDeactivate: ActionRevoke, ActionCompromise: ActionRevoke,
+}
+
+// Granted is the name by which grants know the action.
+func (a Action) Granted() Action { return cmp.Or(grantedAs[a], a) }
+
+// ParseAction finds an action by its name. That of a key may be short: "sign".
+func ParseAction(name string) (*Deed, error) {
+	if d := cmp.Or(byAction[Action(name)], byAction[Action("key."+name)]); d != nil {
+		return d, nil
+	}
+	return nil, invalid("there is no action or role %q: see conclave actions, and conclave roles", clip(name))
 }
 
 // Command is one of the structs in the table. The file of a command has all of it: its fields, which are its form in the log, how it is applied, and by small
 // methods what depends on its fields:
 //
-//	key, holder, purpose   what it is done to: see Concerned
+//	key, holder, purpose, concerns   what it is done to: see Concerned
+//	requested, basis       what approvers sign of it: see execution.request
 //	by                     which node may report it: see MayReport. Without this method none may
 //	dated, grows, urgent   see Dated, Grows and urgent
 type Command interface {

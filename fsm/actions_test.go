@@ -12,7 +12,7 @@ import (
 
 // TestEveryActionIsWhole: a row that lacks a word, a right or a kind of object would leave somebody else to guess it.
 func TestEveryActionIsWhole(t *testing.T) {
-	objects := []string{"cluster", "node", "certificate", "token", "authority", "ceremony", "roster", "master", "class", "key", "log", "usage", "barrier"}
+	objects := []string{"cluster", "node", "certificate", "token", "authority", "ceremony", "roster", "master", "class", "key", "log", "usage", "barrier", "grant", "group", "approval", "request", "factor"}
 	for d := range fsm.Deeds() {
 		if !slices.Contains(objects, d.Action.On()) || d.Action.Verb() == "" || strings.ToLower(string(d.Action)) != string(d.Action) {
 			t.Errorf("%q does not say what is done to what", d.Action)
@@ -29,7 +29,7 @@ func TestEveryActionIsWhole(t *testing.T) {
 		if d.Uses() && d.Action.On() != "key" {
 			t.Errorf("%s uses a key", d.Action)
 		}
-		if secret := d.Uses() && d.Has(fsm.NeedsMaster) && d.Action != fsm.OpVerifyMAC; secret != d.Has(fsm.Counted) {
+		if secret := d.Uses() && d.Has(fsm.NeedsMaster) && !slices.Contains([]string{"verify-mac", "seal-factor", "open-factor"}, d.Action.Verb()); secret != d.Has(fsm.Counted) {
 			t.Errorf("%s: what uses the secret half counts against the budget, and nothing else does", d.Action)
 		}
 		if d.Action.Deed() != d {

@@ -65,7 +65,7 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 			against = append(against, strings.TrimPrefix(r.Message+"; a version could still be used", "; "))
 		case ofState && r.Code == CodeNotFound && change.meaning() == ActionCompromise:
 			against = append(against, r.Message+", and it was compromised: do not store it again")
-		case ofState && r.Code != CodeOK, r.Code == CodeNotFound && about == clusterSubject: // it is in force already, or the backup has no such holder
+		case ofState && r.Code != CodeOK, (r.Code == CodeNotFound || r.Code == CodeExists) && about == clusterSubject: // it is in force already, or the backup has no such holder
 		case r.Code == CodeOK:
 			taken.Applied = true
 		default:
@@ -191,7 +191,31 @@ func takes(s *State, c Command) ([]Command, string) {
 			parts = append(parts, c)
 		}
 		return parts, clusterSubject
-	case RevokeCertificates, RevokeToken, DistrustAuthority:
+	case ChangeGrants:
+		narrowing, _ := c.narrowing()
+		var parts []Command
+		for _, r := range narrowing.Remove {
+			parts = append(parts, ChangeGrants{Remove: []Rule{r}, Reason: c.Reason})
+		}
+		for _, g := range narrowing.Add {
+			parts = append(parts, ChangeGrants{Add: []Grant{g}, Reason: c.Reason})
+		}
+		return parts, clusterSubject
+	case DecideReview: // its command is in the log only if it revoked
+		var parts []Command
+		for _, id := range c.Grants {
+			if g := s.Access().Grant(id); g != nil {
+				parts = append(parts, ChangeGrants{Remove: []Rule{g.Rule}, Reason: c.Reason})
+			}
+		}
+		return parts, clusterSubject
+	case ChangeGroup:
+		return c.takes(s), clusterSubject
+	case RequireApproval:
+		if s.Approvals().Rule(c.Rule.Operation).lower(c.Rule) {
+			return []Command{c}, clusterSubject
+		}
+	case RevokeCertificates, RevokeToken, DistrustAuthority, ResetFactor, StartLockdown:
 		return []Command{c}, clusterSubject
 	case SignAppointment: // its command is in the log only if it dismissed all others
 		return dismissals(s), clusterSubject

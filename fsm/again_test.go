@@ -212,10 +212,11 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			continue
 		}
 		l := afterBackup(t)
-		for _, before := range []fsm.Command{fsm.CreateClass{Class: daily(100, 24*time.Hour)}, fsm.TrustAuthority{Authority: company}} {
+		for _, before := range []fsm.Command{fsm.CreateClass{Class: daily(100, 24*time.Hour)}, fsm.TrustAuthority{Authority: company},
+			fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: "administrator/alice"}}}, granting(allow("@team", "sign", "k")), fsm.EnrolFactor{Sealed: []byte{1}}} {
 			l.restored.must(before)
 		}
-		if c == (fsm.RevokeToken{}) {
+		if _, token := c.(fsm.RevokeToken); token {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
 		}
@@ -231,6 +232,9 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
+	"grant.change": granting(forbid("bob", "sign", "k")), "grant.review": fsm.DecideReview{Revoke: true, Grants: []string{allow("@team", "sign", "k").ID()}},
+	"group.change": fsm.ChangeGroup{Name: "team", Remove: []fsm.Who{"administrator/alice"}}, "approval.require": fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: 1}},
+	"key.lockdown": fsm.StartLockdown{Selector: fsm.Selector{Class: fsm.ClassStandard}, Reason: "r"}, "factor.reset": fsm.ResetFactor{Who: "administrator/alice"},
 	fsm.ActionSuspend: fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "r"}, fsm.ActionDeactivate: fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "r"},
 	fsm.ActionCompromise: fsm.ChangeKey{Name: "k", Action: fsm.ActionCompromise, Reason: "r"}, fsm.ActionRevoke: fsm.ChangeKey{Name: "k", Action: fsm.ActionRevoke, Reason: "superseded"},
 	fsm.ActionDestroy: fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy}, "key.update": fsm.UpdateKey{Name: "k", NeverExportable: true},

@@ -102,6 +102,15 @@ func (x *execution) restrict(subject string) {
 	x.result.Barrier = x.index
 }
 
+// restrictAll opens the barrier of an entry that is about no key in particular. It is the command's last check.
+func (x *execution) restrictAll() error {
+	if err := x.roomForBarrier(); err != nil {
+		return err
+	}
+	x.restrict(clusterSubject)
+	return nil
+}
+
 // gives says that a command which can take a right away took none: nobody waits for it, and no restore repeats it.
 func (x *execution) gives() { x.command = nil }
 

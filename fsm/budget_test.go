@@ -352,8 +352,8 @@ func TestABudgetIsAnUpdate(t *testing.T) {
 	class.Approvals = []fsm.Approval{{Operation: "update", Quorum: 2}}
 	s.must(fsm.CreateClass{Class: class})
 	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ed25519", Class: "watched", Material: material(1)})
-	for _, l := range []fsm.UseLimit{{Amount: operations(1000)}, {Amount: operations(1)}, {}} {
-		s.expect(fsm.CodeNeedsApproval, fsm.SetBudget{Name: "k", Limit: l})
+	for _, l := range []fsm.UseLimit{{Amount: operations(1)}, {}} {
+		s.approved(fsm.SetBudget{Name: "k", Limit: l}, custodian("ada"), custodian("bo"))
 	}
 	k := s.key("k")
 	if got := s.m.State().Ledger().Limit(&k); got.Operations != 10 {

@@ -70,7 +70,10 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 	if err := c.Certificate.recordable(x, x.state.now); err != nil {
 		return err
 	}
-	return c.checkHolder(x)
+	if err := c.checkHolder(x); err != nil {
+		return err
+	}
+	return x.demandIf(token != nil || c.holder(x.state) != x.entry.Actor, approveGrant) // a renewal gives nobody anything
 }
 
 // warranted: the issuer has signed for this certificate. Whoever proposes it, and whatever the leader says about its callers, counts for nothing. Only before the

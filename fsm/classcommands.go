@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -29,7 +30,21 @@ type SetKeyClass struct {
 	Reason string  `cbor:"3,keyasint,omitempty"`
 }
 
-func (c SetKeyClass) key() KeyName { return c.Name }
+func (c SetKeyClass) key() KeyName       { return c.Name }
+func (c SetKeyClass) basis(s *State) any { return s.Classes().Record(c.Class) }
+func (c UpdateClass) basis(s *State) any { return s.Classes().Record(c.Class.Name) }
+func (c DeleteClass) basis(s *State) any { return s.Classes().Record(c.Name) }
+
+func (c SetKeyClass) concerns(s *State, r *Resource) {
+	r.NewUsers = r.Key != nil && s.Access().widens(r.Key.Class, c.Class)
+}
+
+// widens reports whether somebody may gain a right to a key that moves from one class to another.
+func (a Access) widens(from, to string) bool {
+	return len(a.naming(func(g *Grant) bool {
+		return g.Deny && g.Scope == ScopeOfClass(from) || !g.Deny && g.Scope == ScopeOfClass(to)
+	})) > 0
+}
 
 func classSubject(name string) string { return "class/" + name }
 
@@ -44,6 +59,9 @@ func (c CreateClass) apply(x *execution) error {
 		return refuse(CodeLimit, "there are %d classes, which is the limit", MaxClasses)
 	}
 	class := c.Class.normal()
+	if err := class.attainable(x, Class{}); err != nil {
+		return err
+	}
 	class.CreatedAt, class.Revision = x.state.now, x.index
 	x.state.classes.Set(class.Name, &class)
 	x.emit(Event{Subject: classSubject(class.Name), Detail: class.told(Class{})})
@@ -101,14 +119,20 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 	if len(lowered) > 0 && x.alone {
 		return refuse(CodeConflict, "%s would be lower than in class %s, and a restore repeats only what takes rights away", strings.Join(lowered, ", "), was.Name)
 	}
-	if guarded := slices.DeleteFunc(slices.Clone(lowered), Loosens); len(guarded) > 0 {
-		return unapproved("%s would be lower than in class %s: that needs approval", strings.Join(guarded, ", "), was.Name)
+	rule := x.state.Approvals().Rule(approveLower)
+	if len(lowered) > 0 && !slices.ContainsFunc(lowered, func(control string) bool { return !Loosens(control) }) {
+		if rule = approvalOf(x.state.cluster.Approvals, approveLower); strings.TrimSpace(reason) == "" {
+			return invalid("%s would be lower than in class %s: that takes a reason, which is logged (--reason)", strings.Join(lowered, ", "), was.Name)
+		}
 	}
-	if len(lowered) > 0 && strings.TrimSpace(reason) == "" {
-		return invalid("%s would be lower than in class %s: that takes a reason, which is logged (--reason)", strings.Join(lowered, ", "), was.Name)
-	}
-	if err := was.permits(x.deed.Action); err != nil {
+	if err := cmp.Or(is.attainable(x, was), x.demand(was.Name, x.deed.Action)); err != nil {
 		return err
+	}
+	if len(lowered) > 0 { // and whoever no longer has to approve something approves that
+		dropped := slices.DeleteFunc(slices.Clone(was.Approvals), func(a Approval) bool { return !is.Approval(a.Operation).lower(a) })
+		if err := x.need(strings.Join(lowered, ", ")+" would be lower than in class "+was.Name, append(dropped, rule)...); err != nil {
+			return err
+		}
 	}
 	const shown = 3
 	var breaks []ClassEffect
@@ -132,6 +156,18 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 		words = append(words, "…")
 	}
 	return refuse(CodeConflict, "%d versions of keys stand against class %s (%s): rotate them away, or destroy them, or choose another class", n, is.Name, strings.Join(words, "; "))
+}
+
+// attainable refuses approvals that nobody could give, unless the class before had them, too.
+func (is Class) attainable(x *execution, was Class) error {
+	for _, a := range is.Approvals {
+		if had := was.Approval(a.Operation); had.Quorum != a.Quorum || !slices.Equal(had.Groups, a.Groups) {
+			if err := a.attainable(x); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // noteLeaving remembers when keys ceased to be used under the longer lease: until that is in force everywhere, a node that does not
@@ -161,7 +197,10 @@ func (c DeleteClass) apply(x *execution) error {
 	if n := x.state.Classes().Count(c.Name); n > 0 {
 		return refuse(CodeConflict, "%d keys are of class %s: give them another one first (conclave key set-class)", n, c.Name)
 	}
-	if err := class.permits(x.deed.Action); err != nil {
+	if n := len(x.state.Access().naming(func(g *Grant) bool { return g.Scope == ScopeOfClass(c.Name) })); n > 0 {
+		return refuse(CodeConflict, "%d grants name class %s, and would count for a later class of that name: remove them first (conclave grants list --path class:%[2]s)", n, c.Name)
+	}
+	if err := x.demand(class.Name, x.deed.Action); err != nil {
 		return err
 	}
 	x.state.classes.Delete(c.Name)
@@ -190,6 +229,11 @@ func (c SetKeyClass) apply(x *execution) error {
 		return refuse(CodeExists, "key %s is of class %s already", k.Name, is.Name)
 	}
 	if err := x.checkClassChange(is, was, c.Reason, func(yield func(*Key) bool) { yield(&k) }); err != nil {
+		return err
+	}
+	moved := k
+	moved.Class = is.Name
+	if err := cmp.Or(x.usable(is.Name), x.keepLockdowns(&k, &moved), x.demandIf(x.state.Access().widens(was.Name, is.Name), approveGrant)); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {

@@ -64,27 +64,15 @@ type Budget struct {
 	Period     time.Duration `cbor:"3,keyasint,omitempty"`
 }
 
-// Approval is an operation that a quorum of people must approve.
-type Approval struct {
-	Operation string   `cbor:"1,keyasint,omitempty"` // one of ApprovalOperations
-	Quorum    uint32   `cbor:"2,keyasint,omitempty"` // how many, from 1
-	Groups    []string `cbor:"3,keyasint,omitempty"` // whose members count, sorted; empty: anybody who may approve
-}
-
-// ApprovalUse is the operation of every use of the private or secret half.
-const ApprovalUse = "use"
-
 // BuiltIn reports whether the class comes with the program and cannot be changed.
 func (c Class) BuiltIn() bool { return c.Revision == 0 }
 
 // Approval is how many people must approve an operation; 0: none.
-func (c Class) Approval(operation string) Approval {
-	for _, a := range c.Approvals {
-		if a.Operation == operation {
-			return a
-		}
-	}
-	return Approval{}
+func (c Class) Approval(operation string) Approval { return approvalOf(c.Approvals, operation) }
+
+// NeedsFactor reports whether an action on a key of the class takes a second factor. What may wait for no approval waits for no factor, and programs that use keys have none.
+func (c Class) NeedsFactor(d *Deed) bool {
+	return c.MFA && d.Approval != "" && d.Approval != ApprovalUse
 }
 
 // allows reports whether keys of an algorithm may be of the class.
@@ -106,7 +94,7 @@ const day = 24 * time.Hour
 var builtIn = [...]*Class{
 	{
 		Name: ClassPublicTrust, Description: "keys that the public relies on, such as roots of trust", HardwareOnly: true,
-		Lease: LeaseStrict, UsageLog: UsageDurable, MinDestroyWait: 30 * day, RotateEvery: 365 * day, // and two approvals of each use, once there are approvals
+		Lease: LeaseStrict, UsageLog: UsageDurable, MinDestroyWait: 30 * day, RotateEvery: 365 * day, Approvals: []Approval{{Operation: ApprovalUse, Quorum: 2}},
 	},
 	{
 		Name: ClassCritical, Description: "keys whose abuse would do great harm", HardwareOnly: true,
@@ -182,29 +170,4 @@ func (cs Classes) known(name string) (Class, error) {
 		return c, nil
 	}
 	return Class{}, invalid("there is no class %q; there are: %s", clip(name), clip(strings.Join(append(BuiltInClasses(), cs.state.classes.Keys()...), ", ")))
-}
-
-// permits refuses what the class demands approval or a second factor for, because this release cannot collect either; there is no way
-// around it. What the table of actions lets wait for no approval waits for neither.
-func (c Class) permits(action Action) error {
-	deed := action.Deed()
-	if deed.Action == "" {
-		return invalid("%q is no action", clip(string(action)))
-	}
-	operation := deed.Approval
-	a := c.Approval(operation)
-	if a.Quorum == 0 && action.CountsAsUse() { // an export, too
-		a = c.Approval(ApprovalUse)
-	}
-	if a.Quorum > 0 {
-		from := ""
-		if len(a.Groups) > 0 {
-			from = " from " + strings.Join(a.Groups, ", ")
-		}
-		return unapproved("class %s needs %d approvals%s for %s", c.Name, a.Quorum, from, action.Verb())
-	}
-	if c.MFA && operation != "" && operation != ApprovalUse {
-		return refuse(CodeDenied, "class %s needs a second factor for %s, and no caller of this release can show one", c.Name, action.Verb())
-	}
-	return nil
 }

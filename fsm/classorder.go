@@ -68,9 +68,8 @@ func (c Class) told(other Class) string {
 	return strings.Join(parts, " ")
 }
 
-// Loosens reports whether a control can be lowered by an administrator who gives a reason, until there are approvals: a slip in one of these stops keys (a budget of
-// ten uses a year, a rotation each hour until a key has no room for versions), so there is a way back. The others stop nobody, and guard against a single
-// administrator.
+// Loosens reports whether a reason is enough to lower a control, where the cluster has no rule for lowering: a slip in one of these stops keys (a budget of ten uses
+// a year, a rotation each hour), so there is a quick way back. The others stop nobody, and guard against a single administrator.
 func Loosens(control string) bool {
 	return slices.Contains([]string{"originator_period", "recipient_period", "rotate_every", "rotate_uses", "budget"}, control)
 }
@@ -105,6 +104,9 @@ func (b Budget) lower(was Budget) bool {
 func approvalsText(all []Approval) string {
 	var parts []string
 	for _, a := range all {
+		if a.Quorum == 0 {
+			continue
+		}
 		part := fmt.Sprintf("%s:%d", a.Operation, a.Quorum)
 		if len(a.Groups) > 0 {
 			part += ":" + strings.Join(a.Groups, "+")
@@ -115,10 +117,7 @@ func approvalsText(all []Approval) string {
 }
 
 func lowerApprovals(is, was Class) bool {
-	return slices.ContainsFunc(was.Approvals, func(a Approval) bool {
-		now := is.Approval(a.Operation)
-		return now.Quorum < a.Quorum || !within(now.Groups, a.Groups)
-	})
+	return slices.ContainsFunc(was.Approvals, func(a Approval) bool { return is.Approval(a.Operation).lower(a) })
 }
 
 func leaseRank(m LeaseMode) int {

@@ -23,7 +23,7 @@ func (c Class) normal() Class {
 	c.Algorithms = slices.Compact(slices.Sorted(slices.Values(c.Algorithms)))
 	c.Approvals = slices.SortedFunc(slices.Values(c.Approvals), func(a, b Approval) int { return cmp.Compare(a.Operation, b.Operation) })
 	for i, a := range c.Approvals {
-		c.Approvals[i].Groups = slices.Compact(slices.Sorted(slices.Values(a.Groups)))
+		c.Approvals[i] = a.normal()
 	}
 	if len(c.Algorithms) == 0 {
 		c.Algorithms = nil
@@ -95,22 +95,13 @@ func validApprovals(c Class) error {
 	}
 	seen := map[string]bool{}
 	for _, a := range c.Approvals {
-		switch {
-		case !slices.Contains(ApprovalOperations(), a.Operation):
-			return invalid("%q needs no approval in any class; what may: %v", clip(a.Operation), ApprovalOperations())
-		case seen[a.Operation]:
+		if err := a.valid(true); err != nil {
+			return err
+		}
+		if seen[a.Operation] {
 			return invalid("the approval of %s is given twice", a.Operation)
-		case a.Quorum < 1 || a.Quorum > maxQuorum:
-			return invalid("%d people approve %s: 1 to %d can", a.Quorum, a.Operation, maxQuorum)
-		case len(a.Groups) > maxGroups:
-			return invalid("%s names %d groups, at most %d", a.Operation, len(a.Groups), maxGroups)
 		}
 		seen[a.Operation] = true
-		for _, g := range a.Groups {
-			if err := ValidPersonName(g); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }

@@ -7,7 +7,7 @@
 //
 // It is not raft: vault/replica adapts a Machine to raft.FSM and writes the events to the journal. It is not authorisation
 // either: vault decides who may propose. What must hold whoever proposes is enforced here: the state tables of NIST SP 800-57,
-// names that are never reused, signatures of custodians and of whoever issues a certificate, one-time tokens, request ids.
+// names that are never reused, signatures of custodians, of approvers and of whoever issues a certificate, one-time tokens, request ids.
 //
 // Where a change goes
 //
@@ -17,6 +17,7 @@
 //	                   needs a new feature level (level.go), and stays empty until the cluster has that; schema_test.go reminds you
 //	a kind of object   a field of State and a row of kinds, both in state.go
 //	a rule for use     permit.go (State.Permit in epoch.go adds the holds after a restore); if it looks at more than the key and its class, also what vault/guard compares before it remembers an answer (decisions.go)
+//	an approval        its operation in the action's row, and x.demand or x.need before the command changes anything (approvals.go). The request follows by itself
 //	a limit            limits.go
 //
 // What may not be touched, because it is stored or signed: numbers of fields, of commands, of kinds and of codes, once they were given; the form of an Event

@@ -55,6 +55,9 @@ type Cluster struct {
 	Unaccounted Time `cbor:"12,keyasint,omitempty"`
 	// Kept is what an administrator last said that the time is.
 	Kept KeptTime `cbor:"21,keyasint,omitzero"`
+
+	Approvals []Approval `cbor:"23,keyasint,omitempty"` // that it demands beside those of classes
+	Lockdowns []Lockdown `cbor:"24,keyasint,omitempty"`
 }
 
 // FormerNode is a node that was removed.
@@ -124,7 +127,9 @@ type Role string
 const (
 	RoleAdministrator Role = "administrator"
 	RoleUser          Role = "user"
-	RoleAuditor       Role = "auditor" // reads everything but secrets, and changes nothing
+	RoleAuditor       Role = "auditor"          // reads everything but secrets, and changes nothing
+	RoleOfficer       Role = "security-officer" // of grants only, like RoleOperator: see Roles
+	RoleOperator      Role = "operator"
 	RoleNode          Role = "node"    // of an actor; no client has it
 	RoleForeign       Role = "foreign" // of whom a ForeignAuthority vouches for; the name is AUTHORITY/IDENTITY
 )
@@ -191,6 +196,9 @@ type Certificate struct {
 type Identity struct {
 	ID    Actor  `cbor:"1,keyasint,omitempty"`
 	Since uint64 `cbor:"2,keyasint,omitempty"` // index of his first certificate
+	// Issuer is set where ID is a foreign authority's name: whose word its people's names rest on, see ForeignAuthority.issuer.
+	Issuer string   `cbor:"3,keyasint,omitempty"`
+	Groups []string `cbor:"4,keyasint,omitempty"` // as his provider said at his last login: for questions about him, never for a right
 }
 
 // Custodian is a member of a roster.

@@ -173,6 +173,11 @@ func (c BeginEpoch) endWhatWasOpen(x *execution) {
 		}
 	}
 	x.result.Ceremony = ""
+	for _, r := range x.state.Approvals().Requests() {
+		if r.Open(x.state.now) { // it may have been executed or rejected in what is lost
+			r.end(x, RequestOutdated, "a new epoch began")
+		}
+	}
 	for _, t := range x.state.tokens.Values() {
 		x.state.deleteToken(t.ID)
 	}
@@ -303,6 +308,9 @@ func firstHeldByName(s *State) (name KeyName) {
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
 	class, _ := s.Classes().Get(k.Class)
 	p := PermitFor(op, class, k, v, reason)
+	if l := s.cluster.Lockdown(k); p.Allowed && l != nil {
+		p = l.permit(p, op, class, reason)
+	}
 	if !p.Allowed || !s.cluster.Hold.Holds(k) {
 		return p
 	}
@@ -331,6 +339,9 @@ func (c ReleaseKeys) key() KeyName { return c.Name }
 
 func (c ReleaseKeys) apply(x *execution) error {
 	if err := c.check(x); err != nil {
+		return err
+	}
+	if err := x.demandIf(true, x.deed.Approval); err != nil {
 		return err
 	}
 	if c.Name != "" {

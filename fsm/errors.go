@@ -24,17 +24,13 @@ var (
 type refusal struct {
 	code    Code
 	message string
+	request string // see Result
 }
 
 func (r *refusal) Error() string { return r.message }
 
 func refuse(code Code, format string, args ...any) error {
 	return &refusal{code: code, message: fmt.Sprintf(format, args...)}
-}
-
-// unapproved refuses what only the approval of others would permit. Whatever can need one ends here, so that this is the place to look for those that were given.
-func unapproved(format string, args ...any) error {
-	return refuse(CodeNeedsApproval, format+", which this release cannot collect", args...)
 }
 
 // invalidError is ErrInvalid in words that need no prefix: they become a result's message.

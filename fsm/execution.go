@@ -1,6 +1,9 @@
 package fsm
 
-import "strings"
+import (
+	"errors"
+	"strings"
+)
 
 // execution is one entry on its way through the state. Its State is the machine's working copy.
 //
@@ -16,10 +19,12 @@ type execution struct {
 	command []byte
 	events  []Event
 	result  Result
-	asked   bool  // whether the class wants approvals, see demand
-	alone   bool  // nobody serves the state: see Machine.ApplyAlone
-	first   Time  // of what is applied again: when the lost epoch had it
-	stop    error // the node must stop here, see halt
+	asked   bool   // whether the class wants approvals, see demand
+	probe   *Needs // not nil: the command runs on a copy, and says here which approvals it needs
+	cleared bool   // it has them
+	alone   bool   // nobody serves the state: see Machine.ApplyAlone
+	first   Time   // of what is applied again: when the lost epoch had it
+	stop    error  // the node must stop here, see halt
 }
 
 // run is the life of an entry: is it admissible, is it a repeat? Then comes the command.
@@ -36,7 +41,11 @@ func (x *execution) run() Result {
 		return first
 	}
 	x.expire()
-	if err := x.entry.Command.apply(x); err != nil {
+	err := x.entry.Command.apply(x)
+	if errors.Is(err, errUnapproved) {
+		err = x.approved()
+	}
+	if err != nil {
 		return refused(err, x.index)
 	}
 	if audit != nil {
@@ -98,6 +107,11 @@ func (x *execution) admissibleCredential() error {
 		return nil
 	}
 	c, known := x.state.Certificate(x.entry.Credential)
+	if a := x.state.Foreign().Vouching(x.entry.Actor); a != nil && a.Provider == nil { // its certificates are not recorded
+		if _, _, denied := x.state.Foreign().Denial(a, x.entry.Credential.Serial, strings.TrimPrefix(x.entry.Actor.Name(), a.Name+"/")); !denied {
+			c, known = Certificate{Credential: x.entry.Credential}, true
+		}
+	}
 	if !known || c.RevokedAt != 0 {
 		return refuse(CodeDenied, "the certificate with serial %s is not recorded for the key that was shown, or was revoked", clip(x.entry.Credential.Serial))
 	}

@@ -37,6 +37,9 @@ func (c ExportKey) apply(x *execution) error {
 	if p := x.state.Permit(OpExport, &k, v, ""); !p.Allowed {
 		return refuse(p.Code, "key %s version %d: %s", k.Name, v.Version, p.Message)
 	}
+	if err := x.demand(k.Class, OpExport); err != nil {
+		return err
+	}
 	v.Dates = v.Dates.with(func(d *Dates) { d.ExportedAt = x.state.now })
 	k.putVersion(x, v)
 	x.result.KeyID, x.result.Version = k.ID, v.Version

@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +24,7 @@ type ForeignAuthority struct {
 	Denied       []Denial      `cbor:"8,keyasint,omitempty"`
 	By           Actor         `cbor:"9,keyasint,omitempty"`  // who set the rule in force
 	With         string        `cbor:"10,keyasint,omitempty"` // serial of the certificate with which he did
+	Provider     *Provider     `cbor:"11,keyasint,omitempty"` // nil: its clients show certificates
 }
 
 // Denial is of one certificate, by its serial number, or of one identity.
@@ -122,6 +125,18 @@ func (f Foreign) siblings(a *ForeignAuthority) []*ForeignAuthority {
 type TrustAuthority struct {
 	Authority ForeignAuthority `cbor:"1,keyasint,omitzero"` // without what the cluster sets: Since, Denied, By and With
 	Reason    string           `cbor:"2,keyasint,omitempty"`
+	// Returning says that it is the one that had this name before it was distrusted: grants and labels may still name its people.
+	Returning bool `cbor:"3,keyasint,omitempty"`
+}
+
+func (c TrustAuthority) basis(s *State) any { return s.Foreign().Authority(c.Authority.Name) }
+
+// issuer is what must stay the same under one name, or another person would be taken for the same one.
+func (a ForeignAuthority) issuer() string {
+	if a.Provider == nil {
+		return "certificates"
+	}
+	return a.Provider.Issuer + " by claim " + a.Provider.SubjectClaim
 }
 
 func foreignSubject(name string) string { return "authority/" + name }
@@ -142,8 +157,19 @@ func (c TrustAuthority) apply(x *execution) error {
 	if n := x.state.foreign.Len(); before == nil && n >= MaxForeignAuthorities {
 		return refuse(CodeLimit, "%d foreign authorities are trusted, which is the limit: end one (conclave pki distrust)", n)
 	}
-	if err := x.roomForBarrier(); err != nil {
+	name := ActorOf(x.state.cluster.ID, RoleForeign, a.Name)
+	had, known := x.state.identities.Get(name)
+	switch {
+	case known && had.Issuer != a.issuer():
+		return refuse(CodeExists, "the name %s belongs to another issuer (%s), and grants and logs know its people by it: take another name", a.Name, had.Issuer)
+	case known && before == nil && !c.Returning:
+		return refuse(CodeExists, "%s was trusted before, and grants and labels may still name its people: if it is the same one, say so (--returning); else take another name", a.Name)
+	}
+	if err := cmp.Or(x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
 		return err
+	}
+	if !known {
+		x.state.identities.Set(name, &Identity{ID: name, Since: x.index, Issuer: a.issuer()})
 	}
 	x.restrict(foreignSubject(a.Name))
 	a.Since, a.Denied, a.By, a.With = x.index, nil, x.entry.Actor, x.entry.Credential.Serial
@@ -157,16 +183,20 @@ func (c TrustAuthority) apply(x *execution) error {
 	for i, der := range a.Certificates {
 		sums[i] = fmt.Sprintf("sha256:%x", sha256.Sum256(der))
 	}
-	x.emit(Event{
-		Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: a.Match, Reason: c.Reason,
-		Detail: fmt.Sprintf("identity=%s groups=%s max_life=%s certificates=%s", a.Identity, joined(a.Groups), a.MaxLife, joined(sums)),
-	})
+	told := Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: a.Match, Reason: c.Reason, Detail: "identity=" + a.Identity + " groups=" + joined(a.Groups)}
+	if p := a.Provider; p != nil {
+		told.To, told.Detail = p.Issuer, fmt.Sprintf("audience=%s identity=%s groups=%s", p.Audience, p.IdentityClaim, p.GroupsClaim)
+	}
+	told.Detail += fmt.Sprintf(" max_life=%s certificates=%s", a.MaxLife, joined(sums))
+	x.emit(told)
+	x.endSessions(a.Name, "", "its provider's settings were changed")
 	return nil
 }
 
 // sameRule: what was denied may differ, and who set the rule, and when.
 func (a ForeignAuthority) sameRule(b ForeignAuthority) bool {
-	return a.Match == b.Match && a.Identity == b.Identity && a.MaxLife == b.MaxLife && slices.Equal(a.Groups, b.Groups) && slices.EqualFunc(a.Certificates, b.Certificates, bytes.Equal)
+	return a.Match == b.Match && a.Identity == b.Identity && a.MaxLife == b.MaxLife && slices.Equal(a.Groups, b.Groups) && slices.EqualFunc(a.Certificates, b.Certificates, bytes.Equal) &&
+		reflect.DeepEqual(a.Provider, b.Provider)
 }
 
 // check: certificates and templates are not parsed here, because libraries change what they accept (see InitCluster). The node that is called has done it.
@@ -174,7 +204,10 @@ func (a ForeignAuthority) check() error {
 	if err := ValidPersonName(a.Name); err != nil {
 		return err
 	}
-	if n := len(a.Certificates); n == 0 || n > maxForeignCertificates {
+	if isRole(a.Name) {
+		return invalid("%s is a role, so it cannot name an authority", a.Name)
+	}
+	if n := len(a.Certificates); n == 0 && a.Provider == nil || n > maxForeignCertificates {
 		return invalid("an authority has 1 to %d certificates, not %d", maxForeignCertificates, n)
 	}
 	size := 0
@@ -186,6 +219,12 @@ func (a ForeignAuthority) check() error {
 	}
 	if size > maxCertificate {
 		return invalid("the authority's certificates have %d bytes together, at most %d", size, maxCertificate)
+	}
+	if a.Provider != nil {
+		if a.Match != "" || a.Identity != "" || len(a.Groups) > 0 {
+			return invalid("a provider has claims, and no rule for certificates")
+		}
+		return a.Provider.check(a.MaxLife)
 	}
 	if len(a.Groups) > maxForeignGroups {
 		return invalid("a rule makes at most %d groups, not %d", maxForeignGroups, len(a.Groups))
@@ -238,6 +277,7 @@ func (c DistrustAuthority) apply(x *execution) error {
 	a.bequeath(x)
 	x.state.foreign.Delete(a.Name)
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
+	x.endSessions(a.Name, "", "its provider was removed")
 	return nil
 }
 
@@ -284,7 +324,7 @@ func (c DenyForeign) apply(x *execution) error {
 	case !c.Undo && len(a.Denied) >= MaxDenials:
 		return refuse(CodeLimit, "%d certificates and identities of %s are denied, which is the limit: undo those that have ended, or distrust the authority", len(a.Denied), a.Name)
 	}
-	if err := x.roomForBarrier(); err != nil {
+	if err := cmp.Or(x.demandIf(c.Undo, approveGrant), x.roomForBarrier()); err != nil {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged
@@ -296,6 +336,9 @@ func (c DenyForeign) apply(x *execution) error {
 	}
 	x.state.foreign.Set(a.Name, &a)
 	x.emit(e)
+	if !c.Undo && c.Identity != "" {
+		x.endSessions(a.Name, c.Identity, "its holder was denied")
+	}
 	return nil
 }
 
@@ -305,10 +348,8 @@ func (c DenyForeign) check() error {
 		return invalid("a denial names a serial number or an identity, and not both")
 	case c.Serial != "" && (!isLowerHex(c.Serial) || len(c.Serial) > maxSerial):
 		return invalid("serial %q is no lower-case hex of at most %d digits", clip(c.Serial), maxSerial)
-	case c.Identity != "":
-		if err := ValidPersonName(c.Identity); err != nil {
-			return err
-		}
+	case c.Identity != "" && !IsForeignName(c.Identity):
+		return invalid("no client can be called %q", clip(c.Identity))
 	}
 	return ValidReason(c.Reason)
 }
@@ -319,7 +360,7 @@ func validUser(s string) error {
 	if !foreign && authority == s {
 		return ValidPersonName(s)
 	}
-	if !isName(authority, 64) || !isName(name, 64) {
+	if !isName(authority, 64) || !IsForeignName(name) || isRole(authority) {
 		return invalid("user %q: write NAME, or AUTHORITY/NAME or @AUTHORITY/GROUP for those of another authority", clip(s))
 	}
 	return nil

@@ -30,6 +30,11 @@ type Resource struct {
 	Key     *Key    // nil: none, or there is none of that name
 	Holder  Actor   // of a certificate
 	Purpose Purpose // of a ceremony
+
+	Class    string            // of a key that is to be made
+	Scopes   []Scope           // of grants and lockdowns, which are about many keys
+	NewUsers bool              // somebody gains a right to the key, by its label users or its class: that takes ActionGrant, too
+	Context  map[string]string // of a cipher
 }
 
 // Custodial reports whether custodians decide alone in ceremonies of this purpose, so that they need no administrator to appoint one.
@@ -49,6 +54,9 @@ func (s *State) Concerned(c Command) Resource {
 	}
 	if c, ok := c.(interface{ purpose(*State) Purpose }); ok {
 		r.Purpose = c.purpose(s)
+	}
+	if c, ok := c.(interface{ concerns(*State, *Resource) }); ok {
+		c.concerns(s, &r)
 	}
 	return r
 }

@@ -12,8 +12,9 @@ type ImportKey struct {
 	ImportKey string    `cbor:"2,keyasint,omitempty"` // its id, "NODE/UUID"; for the lifecycle log
 }
 
-func (c ImportKey) key() KeyName { return c.Key.Name }
-func (c ImportKey) dated() bool  { return c.Key.dated() }
+func (c ImportKey) key() KeyName                   { return c.Key.Name }
+func (c ImportKey) concerns(s *State, r *Resource) { c.Key.concerns(s, r) }
+func (c ImportKey) dated() bool                    { return c.Key.dated() }
 
 // apply makes a key of material that was made elsewhere. Whoever made it may still have it, so the first version says for ever that it was
 // imported; a rotation makes versions that no one else has.
@@ -30,8 +31,9 @@ type ImportPublicKey struct {
 	Key CreateKey `cbor:"1,keyasint,omitzero"`
 }
 
-func (c ImportPublicKey) key() KeyName { return c.Key.Name }
-func (c ImportPublicKey) dated() bool  { return c.Key.dated() }
+func (c ImportPublicKey) key() KeyName                   { return c.Key.Name }
+func (c ImportPublicKey) concerns(s *State, r *Resource) { c.Key.concerns(s, r) }
+func (c ImportPublicKey) dated() bool                    { return c.Key.dated() }
 
 // apply makes a key that this cluster can verify with, or encrypt to, and no more.
 func (c ImportPublicKey) apply(x *execution) error {

@@ -104,14 +104,9 @@ func (c CreateKey) checkDates(x *execution) error {
 	return ordered(&Dates{ActivateAt: c.ActivateAt, DeactivateAt: c.DeactivateAt})
 }
 
-// demand refuses an action on keys of a class that needs what this release cannot collect.
-func (x *execution) demand(class string, a Action) error {
-	x.asked = true
-	c, err := x.state.Classes().known(class)
-	if err != nil {
-		return err
-	}
-	return c.permits(a)
+// concerns: whether the name is taken says nothing about the right to make the key.
+func (c CreateKey) concerns(_ *State, r *Resource) {
+	r.Key, r.Class, r.NewUsers = nil, cmp.Or(c.Class, ClassStandard), len(Key{Labels: c.Labels}.Users()) > 0
 }
 
 func (c CreateKey) check(x *execution, public bool) error {
@@ -133,7 +128,10 @@ func (c CreateKey) check(x *execution, public bool) error {
 	if err := validRotation(c.RotateEvery); err != nil {
 		return err
 	}
-	if err := x.demand(c.Class, x.deed.Action); err != nil {
+	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
+		return err
+	}
+	if err := x.demandIf(x.state.Concerned(c).NewUsers, approveGrant); err != nil {
 		return err
 	}
 	if k := x.state.KeyRecord(c.Name); k != nil && k.Destroyed() {

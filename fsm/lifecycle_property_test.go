@@ -16,7 +16,7 @@ func fullClass() fsm.Class {
 	return fsm.Class{
 		Name: "cards", Description: "d", HardwareOnly: true, Algorithms: []string{"ed25519"}, Export: true, OriginatorPeriod: 20 * time.Hour,
 		RecipientPeriod: 30 * time.Hour, RotateEvery: 10 * time.Hour, RotateUses: 3, Budget: fsm.Budget{Operations: 4, Bytes: 5, Period: 6 * time.Hour},
-		MinDestroyWait: 48 * time.Hour, Approvals: []fsm.Approval{{Operation: "destroy", Quorum: 2, Groups: []string{"ops"}}}, MFA: true,
+		MinDestroyWait: 48 * time.Hour, Approvals: []fsm.Approval{{Operation: "destroy", Quorum: 2}}, MFA: true,
 		Lease: fsm.LeaseAvailable, LeaseDuration: fsm.AvailableLease, UsageLog: fsm.UsageDurable, Exact: true, DecryptWhileSuspended: true,
 	}
 }

@@ -50,7 +50,7 @@ func (m *Machine) Publish() *State {
 //
 // The error means "stop the node": ErrUnknownEntry. Everything else is a Result, equal on every replica: bytes that are no
 // entry yield CodeInvalid. The events are the leaves to append to the journal, in order; a refused entry yields none, save
-// the abort of a ceremony whose time had run out (see expire).
+// the abort of a ceremony whose time had run out (see expire), and the opening or the end of a ChangeRequest.
 func (m *Machine) Apply(index uint64, data []byte) (Result, []Event, error) {
 	if index <= m.work.applied {
 		panic(fmt.Sprintf("fsm: applying index %d after %d", index, m.work.applied))
@@ -107,14 +107,19 @@ func (s *State) advance(t Time) {
 // Preview says what applying a stamped entry next would yield, and whether the lifecycle log would have an event of it. It works on a copy and changes nothing; by the
 // time the entry is applied the answer may be another.
 func (s *State) Preview(e Entry) (r Result, logged bool) {
-	s.copying.Lock()
-	scratch := s.copy()
-	s.copying.Unlock()
-	scratch.applied++
-	scratch.advance(e.Time)
-	x := &execution{state: scratch, entry: e, deed: DeedOf(e.Command), index: scratch.applied}
+	x := s.scratch(e)
 	r = x.run()
 	return r, len(x.events) > 0
+}
+
+// scratch prepares an entry for a copy of a published state.
+func (s *State) scratch(e Entry) *execution {
+	s.copying.Lock()
+	next := s.copy()
+	s.copying.Unlock()
+	next.applied++
+	next.advance(e.Time)
+	return &execution{state: next, entry: e, deed: DeedOf(e.Command), index: next.applied}
 }
 
 // Restore replaces everything by a snapshot, verified first, and publishes it. On an error nothing has changed.
@@ -131,7 +136,7 @@ func (m *Machine) Restore(r io.Reader) error {
 // refused turns a command's error into its result. Errors of validators are CodeInvalid.
 func refused(err error, index uint64) Result {
 	if r, ok := errors.AsType[*refusal](err); ok {
-		return Result{Code: r.code, Message: r.message, Index: index}
+		return Result{Code: r.code, Message: r.message, Index: index, Request: r.request}
 	}
 	return Result{Code: CodeInvalid, Message: err.Error(), Index: index}
 }

@@ -93,6 +93,10 @@ type UpdateKey struct {
 func (c UpdateKey) key() KeyName { return c.Name }
 func (c UpdateKey) dated() bool  { return c.ActivateAt != nil || c.DeactivateAt != nil }
 
+func (c UpdateKey) concerns(_ *State, r *Resource) {
+	r.NewUsers = slices.ContainsFunc(Key{Labels: c.SetLabels}.Users(), func(user string) bool { return r.Key == nil || !r.Key.MayUse(user) })
+}
+
 // grows: when there is more to remember of what users say. What cannot be applied changes nothing.
 func (c UpdateKey) grows(s *State) bool {
 	k, known := s.Key(c.Name)
@@ -174,6 +178,9 @@ func (c UpdateKey) apply(x *execution) error {
 	}
 	if len(told) == 0 {
 		return invalid("the update of key %s changes nothing", old.Name)
+	}
+	if err := cmp.Or(x.demandIf(x.state.Concerned(c).NewUsers, approveGrant), x.keepLockdowns(&old, &k)); err != nil {
+		return err
 	}
 	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" {
 		x.gives()

@@ -116,6 +116,9 @@ func (c CreateJoinToken) apply(x *execution) error {
 	if x.state.tokens.Len()-len(expired) >= MaxJoinTokens {
 		return refuse(CodeLimit, "%d join tokens are valid: use them or wait until they expire", MaxJoinTokens)
 	}
+	if err := x.demandIf(true, x.deed.Approval); err != nil {
+		return err
+	}
 	for _, id := range expired {
 		x.state.deleteToken(id)
 	}

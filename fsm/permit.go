@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -11,9 +10,11 @@ import (
 type Permission struct {
 	Allowed bool
 	Warning string // the use is allowed, but whoever relies on it must hear this
-	// Exception: only an administrator may, and only when the lifecycle log has it (RecordException).
+	// Approval: only when an approval was spent for it (UseKey).
+	Approval bool
+	// Exception: only who has the right to it may, and only when the lifecycle log has it (RecordException).
 	Exception bool
-	Code      Code   // of a refusal: CodeState, CodeNeedsApproval, CodeDenied or CodeInvalid
+	Code      Code   // of a refusal: CodeState, CodeUnsupported or CodeInvalid
 	Message   string // of a refusal: why, and what to do
 }
 
@@ -49,13 +50,7 @@ func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	default:
 		return denyUse(CodeInvalid, "%q is no use of a key", clip(string(op)))
 	}
-	if !p.Allowed {
-		return p
-	}
-	var no *refusal
-	if errors.As(c.permits(op), &no) {
-		return denyUse(no.code, "%s", no.message)
-	}
+	p.Approval = p.Allowed && op.Deed().Approval == ApprovalUse && c.Approval(ApprovalUse).Quorum > 0
 	return p
 }
 
@@ -125,11 +120,11 @@ func permitProcessing(op Action, c Class, v KeyVersion, reason string) Permissio
 	}
 }
 
-// permitException: what was protected is never lost because somebody reported a theft or a period is over. It takes an administrator and a reason for as long as
-// there are no approvals to collect.
+// permitException: what was protected is never lost because somebody reported a theft or a period is over. It takes the right key.exception, a reason,
+// and the approval that the class or the cluster demands.
 func permitException(op Action, why, warning, reason string) Permission {
 	if strings.TrimSpace(reason) == "" {
-		return denyUse(CodeState, "the key version is %s: %s takes an administrator and a reason, which is logged (--reason)", why, op.Verb())
+		return denyUse(CodeState, "the key version is %s: %s takes the right key.exception and a reason, which is logged (--reason)", why, op.Verb())
 	}
 	return Permission{Allowed: true, Exception: true, Warning: warning}
 }
@@ -235,6 +230,9 @@ func (c RecordException) apply(x *execution) error {
 		return refuse(p.Code, "key %s version %d: %s", k.Name, v.Version, p.Message)
 	case !p.Exception:
 		return refuse(CodeConflict, "key %s version %d is %s, and %s needs no exception: try again", k.Name, v.Version, v.State, c.Operation.Verb())
+	}
+	if err := x.demand(k.Class, x.deed.Action); err != nil {
+		return err
 	}
 	x.result.KeyID, x.result.Version = k.ID, v.Version
 	x.emit(Event{

@@ -27,6 +27,9 @@ verify-mac       s       s          y      s         y           x           s  
 verify           s       s          y      w         y           w           w                 w          w         w
 export           s       y          y      s         y           s           s                 s          s         s
 rewrap           s       s          y      s         y           x           s                 s          s         s
+seal-factor      s       s          y      s         s           s           s                 s          s         s
+open-factor      s       s          y      s         y           x           s                 s          s         s
+low:open-factor  s       s          y      r         y           x           s                 s          s         s
 low:decrypt      s       s          y      r         y           x           s                 s          s         s
 low:decapsulate  s       s          y      r         y           x           s                 s          s         s
 low:verify-mac   s       s          y      r         y           x           s                 s          s         s
@@ -104,11 +107,9 @@ func checkPermission(t *testing.T, op fsm.Action, class string, state fsm.KeySta
 	}
 }
 
-// TestPermitExport: what the key was born as, what it was made since, and what its class demands of people; each only where the state permits it.
+// TestPermitExport: what the key was born as, what it was made since; each only where the state permits it.
 func TestPermitExport(t *testing.T) {
 	class := func(a ...fsm.Approval) fsm.Class { return fsm.Class{Name: "own", Export: true, Approvals: a} }
-	mfa := class()
-	mfa.MFA = true
 	born, active := fsm.KeyVersion{State: fsm.StateActive}, fsm.KeyVersion{State: fsm.StateActive, Exportable: true}
 	compromised := fsm.KeyVersion{State: fsm.StateCompromised, Exportable: true}
 	for what, c := range map[string]struct {
@@ -120,9 +121,6 @@ func TestPermitExport(t *testing.T) {
 		"as it should be":        {class(), fsm.Key{}, active, fsm.CodeOK},
 		"not made so":            {class(), fsm.Key{}, born, fsm.CodeState},
 		"never any more":         {class(), fsm.Key{NeverExportable: true}, active, fsm.CodeState},
-		"needs two":              {class(fsm.Approval{Operation: "export", Quorum: 2}), fsm.Key{}, active, fsm.CodeNeedsApproval},
-		"needs two for any use":  {class(fsm.Approval{Operation: fsm.ApprovalUse, Quorum: 2}), fsm.Key{}, active, fsm.CodeNeedsApproval},
-		"needs a second factor":  {mfa, fsm.Key{}, active, fsm.CodeDenied},
 		"needs two, compromised": {class(fsm.Approval{Operation: "export", Quorum: 2}), fsm.Key{}, compromised, fsm.CodeState},
 	} {
 		p := fsm.PermitFor(fsm.OpExport, c.class, &c.key, c.v, "")
@@ -175,7 +173,7 @@ func TestClassesAreTheTable(t *testing.T) {
 		suspended bool
 		rotate    float64
 	}{
-		"public-trust": {true, "strict", "durable", 30 * d, false, 0, false, 365 * d},
+		"public-trust": {true, "strict", "durable", 30 * d, false, 2, false, 365 * d},
 		"critical":     {true, "leased", "durable", 30 * d, false, 0, false, 90 * d},
 		"standard":     {false, "leased", "buffered", 7 * d, true, 0, false, 365 * d},
 		"low":          {false, "available", "buffered", 1 * d, true, 0, true, 0},

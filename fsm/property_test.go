@@ -194,7 +194,7 @@ func TestRefusalsLeaveNoTrace(t *testing.T) {
 			e := fsm.Entry{Command: randomCommand(rt, s), Actor: alice, RequestID: s.requestID()}
 			before := s.m.State()
 			r, events := s.applyEntry(e)
-			if r.Code == fsm.CodeOK {
+			if r.Code == fsm.CodeOK || len(events) == 1 && events[0].Action.On() == "request" { // it waits for approval, or its request has ended
 				continue
 			}
 			if !bytes.Equal(trace(before), trace(s.m.State())) || len(events) > 0 || r.Message == "" || r.Barrier != 0 {

@@ -87,6 +87,12 @@ func (r *requests) find(key requestKey) (*request, bool) {
 	return r.ordinary.Get(key)
 }
 
+// Remembers reports whether somebody's request was executed, so that a repeat gets its first answer.
+func (s *State) Remembers(who Actor, id RequestID) bool {
+	_, known := s.requests.find(newRequestKey(id, who))
+	return known
+}
+
 // roomForRequest keeps many identities together from filling the memory of every node.
 func roomForRequest(remembered int) error {
 	if remembered < MaxAllRequests {

@@ -11,7 +11,7 @@ const (
 	CodeNotFound        Code = 2  // the object is not there
 	CodeExists          Code = 3  // the name or id is taken, for ever
 	CodeState           Code = 4  // the key's state forbids it
-	CodeNeedsApproval   Code = 5  // allowed only with a quorum, which this release cannot collect
+	CodeNeedsApproval   Code = 5  // a request waits for its quorum
 	CodeVersionConflict Code = 6  // the version is not the next one: read again
 	CodeRequestReused   Code = 7  // same request id, another request
 	CodeRequestExpired  Code = 8  // the request id is older than the horizon
@@ -55,4 +55,6 @@ type Result struct {
 	// Barrier is the index whose barrier must be done before this result is acknowledged; 0 for none. It is set for a
 	// restricting entry that changed something, and for a repeat of one.
 	Barrier uint64 `cbor:"8,keyasint,omitempty"`
+	// Request is the id of the ChangeRequest that waits, with CodeNeedsApproval.
+	Request string `cbor:"9,keyasint,omitempty"`
 }

@@ -260,6 +260,9 @@ func (c StartRoster) apply(x *execution) error {
 	if err := c.check(x); err != nil {
 		return err
 	}
+	if err := x.demandIf(true, x.deed.Approval); err != nil {
+		return err
+	}
 	by := ActorOf(x.state.cluster.ID, RoleCustodian, string(c.Custodian)) // whoever sent it
 	started, err := x.newCeremony(c.ID, PurposeRoster, by, c.Nonce, c.TTL)
 	if err != nil {

@@ -38,12 +38,21 @@ func furnished(t testing.TB) *stage {
 	s.must(fsm.CreateClass{Class: fsm.Class{
 		Name: "own", Description: "d", Algorithms: []string{"ed25519"}, Lease: fsm.LeaseStrict, UsageLog: fsm.UsageDurable, MinDestroyWait: 48 * time.Hour,
 		RotateEvery: 5 * time.Hour, OriginatorPeriod: 10 * time.Hour, RecipientPeriod: 20 * time.Hour, RotateUses: 9, Budget: fsm.Budget{Operations: 1, Bytes: 2, Period: time.Hour},
-		Approvals: []fsm.Approval{{Operation: "export", Quorum: 2, Groups: []string{"ops"}}}, Exact: true, DecryptWhileSuspended: true,
+		Approvals: []fsm.Approval{{Operation: "export", Quorum: 2, Groups: []string{fsm.CustodiansGroup}}}, Exact: true, DecryptWhileSuspended: true,
 	}})
 	s.must(fsm.CreateKey{
 		ID: fsm.KeyID(uuid("planned")), Name: "planned", Algorithm: "ed25519", Class: "own", Material: material(1), ActivateAt: s.clock.Add(time.Hour),
 		DeactivateAt: s.clock.Add(2 * time.Hour), Metadata: fsm.Metadata{Description: "words", Purpose: "more", Links: []fsm.Link{{Kind: fsm.LinkReplaces, Target: "k"}}},
 	})
+	s.must(provider("sso"))
+	s.login(s.opening("1", "kim", "secret"))
+	s.must(fsm.ChangeGroup{Name: "team", Add: []fsm.Member{s.holder("a1").member(), {Who: "sso/kim"}}})
+	s.must(granting(allow("@team", "sign", "pay"), forbid("sso/kim", "sign", "pay/eu")))
+	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "roster", Quorum: 1}})
+	s.by(s.holder("a1"), fsm.CodeOK, fsm.EnrolFactor{Sealed: []byte("sealed")})
+	s.code(s.holder("a1"), fsm.CodeOK, true)
+	s.by(custodian("bo"), fsm.CodeOK, s.verdict(custodian("bo"), s.asks(fsm.ResetFactor{Who: "administrator/alice"}), true))
+	s.must(fsm.StartLockdown{Selector: fsm.Selector{Class: "own"}, Reason: "theft"})
 	return s
 }
 

@@ -41,6 +41,14 @@ type State struct {
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound
 	ledger       useLedger
 
+	grants         sorted[string, *Grant]
+	grantChanges   sorted[uint64, *GrantChange]
+	groups         sorted[string, *Group]
+	access         *accessIndex // derived: of grants and groups
+	changeRequests sorted[string, *ChangeRequest]
+	factors        sorted[Actor, *Factor]
+	people         sorted[string, *person]
+
 	rosters    []Roster   // ascending
 	master     *Master    // nil before genesis
 	ceremonies []Ceremony // in the order they began, at most MaxCeremonies
@@ -71,6 +79,12 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(11, func(s *State) *sorted[requestKey, *request] { return &s.requests.urgent }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),
 		table(13, func(s *State) *sorted[Actor, *Identity] { return &s.identities }, func(i *Identity) Actor { return i.ID }, nil),
 		table(14, func(s *State) *sorted[string, *ForeignAuthority] { return &s.foreign }, func(a *ForeignAuthority) string { return a.Name }, nil),
+		table(15, func(s *State) *sorted[string, *Grant] { return &s.grants }, func(g *Grant) string { return g.ID() }, nil),
+		table(16, func(s *State) *sorted[uint64, *GrantChange] { return &s.grantChanges }, func(c *GrantChange) uint64 { return c.Number }, nil),
+		table(17, func(s *State) *sorted[string, *Group] { return &s.groups }, func(g *Group) string { return g.Name }, nil),
+		table(18, func(s *State) *sorted[string, *ChangeRequest] { return &s.changeRequests }, func(r *ChangeRequest) string { return r.ID() }, nil),
+		table(19, func(s *State) *sorted[Actor, *Factor] { return &s.factors }, func(f *Factor) Actor { return f.Holder }, nil),
+		table(20, func(s *State) *sorted[string, *person] { return &s.people }, func(p *person) string { return p.Subject }, nil),
 	}
 	numbers := map[byte]bool{}
 	for _, k := range kinds {
@@ -83,7 +97,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 
 func newState() *State {
 	s := &State{
-		byName: newKeyIndex(), names: newSorted[KeyID, KeyName](), parts: new(keyParts),
+		byName: newKeyIndex(), names: newSorted[KeyID, KeyName](), parts: new(keyParts), access: new(accessIndex),
 		perClass: newSorted[string, int](), tainted: newSorted[string, int](), schedule: newSchedule(), worn: newSorted[KeyID, Version](),
 		requests: requests{perActor: newSorted[Actor, int](), urgentOrder: newSorted[uint64, requestKey]()},
 	}
@@ -98,7 +112,7 @@ func (s *State) copy() *State {
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, tree: s.tree,
 		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
-		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts,
+		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 	}
 	for _, k := range kinds {
 		k.copy(s, c)

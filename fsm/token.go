@@ -13,6 +13,7 @@ import (
 type Token struct {
 	Terms   warrant.Terms `cbor:"1,keyasint,omitzero"`
 	Expires Time          `cbor:"2,keyasint,omitempty"` // unless it is renewed
+	Session Session       `cbor:"3,keyasint,omitzero"`  // of one that came of a login
 }
 
 const (

@@ -91,7 +91,7 @@ func (k *Key) checkOwnBudget(x *execution, own UseLimit) error {
 	if c == nil || own.within(c.Budget) {
 		return nil
 	}
-	return unapproved("a usage limit of %s is more than class %s allows its keys (%s): that needs approval", own, c.Name, c.Budget)
+	return refuse(CodeConflict, "a usage limit of %s is more than class %s allows its keys (%s): give the key another class (conclave key set-class)", own, c.Name, c.Budget)
 }
 
 // voidUses ends what nodes have in reserve of the limit of a key that moves to another class. The move is a restriction.

@@ -77,6 +77,11 @@ var allowed = map[string]map[string]string{
 		"vault/control": "this node's state, its orders and reports, and the other nodes", "vault/seal": "the ceremony that appoints administrators, and whether a node is sealed", "fsm": "nodes and certificates", "fsm/warrant": "a leaf: what issuers of certificates sign",
 		"hsm": "the token that knows this node's keys", "cluster/lease": "a leaf: the lease that it shows in status", "vault/ceremony": "sealing to a node", "vault/foreign": "the rules of foreign authorities", "vault/pki": "certificates", "vault/policy": "callers", "vault/replica": "whether the log on this disk is the state's",
 	},
+	"vault/access": {
+		"fsm": "grants, groups and requests", "vault/control": "the log", "vault/policy": "whose answers it explains", "vault/guard": "errors", "vault/foreign": "who is in which group",
+	},
+	"vault/oidc":          {"fsm": "providers and sessions", "vault/control": "the log", "vault/policy": "callers", "vault/guard": "errors"},
+	"vault/oidc/oidctest": {},
 	"vault/record": {
 		"vault/control": "this node's state and the other nodes", "fsm": "events and the tree's root", "cluster/lease": "a leaf: the lease that a watch rests on",
 		"vault/guard": "errors, and which keys are fenced", "vault/journal": "stored events", "vault/proof": "checkpoints and proofs", "vault/policy": "who may see what", "vault/replica": "the applied state",
@@ -84,8 +89,8 @@ var allowed = map[string]map[string]string{
 	"vault": {
 		"vault/backup": "the file that it writes", "vault/record": "the lifecycle log", "vault/seal": "the master and its ceremonies", "vault/members": "nodes and certificates", "vault/control": "the log and the other nodes", "fsm": "commands and snapshots", "hsm": "the token", "cluster/lease": "a leaf: the lease that its parts rest on",
 		"cluster/space": "a leaf: how this node's disk is",
-		"vault/foreign": "who is in which group",
-		"vault/pki":     "the authority", "vault/guard": "key use", "vault/policy": "who may", "vault/journal": "stored events", "vault/replica": "the applied state", "vault/usage": "a leaf: the usage log that it shows",
+		"vault/foreign": "who is in which group", "vault/access": "grants and requests", "vault/oidc": "logins",
+		"vault/pki": "the authority", "vault/guard": "key use", "vault/policy": "who may", "vault/journal": "stored events", "vault/replica": "the applied state", "vault/usage": "a leaf: the usage log that it shows",
 	},
 	"vault/vaulttest": {
 		"vault": "what it starts", "vault/members": "how nodes are founded and joined", "vault/control": "the ports that it implements", "vault/guard": "takes the token's port", "fsm": "commands and states", "fsm/warrant": "a leaf: what issuers of certificates sign", "hsm/soft": "the token of its nodes", "cluster/lease": "a leaf: a lease that lasts",
@@ -106,7 +111,7 @@ var allowed = map[string]map[string]string{
 	"transport": {
 		"transport/vaultpb": "the API", "transport/kind": "the table of errors", "transport/rest": "a door",
 		"transport/metrics": "counts its calls", "transport/traces": "a leaf: traces its calls",
-		"vault": "what it serves", "vault/members": "nodes and certificates", "vault/seal": "verdicts on shares, and rosters", "vault/record": "pages of the lifecycle log", "vault/control": "errors of every part", "vault/guard": "errors of key use", "vault/pki": "names in certificates", "vault/policy": "callers", "vault/foreign": "callers that another authority vouches for", "vault/ceremony": "errors of shares", "vault/usage": "a leaf: its errors, and what a client calls its request",
+		"vault": "what it serves", "vault/access": "grants and requests", "vault/oidc": "its errors", "vault/members": "nodes and certificates", "vault/seal": "verdicts on shares, and rosters", "vault/record": "pages of the lifecycle log", "vault/control": "errors of every part", "vault/guard": "errors of key use", "vault/pki": "names in certificates", "vault/policy": "callers", "vault/foreign": "callers that another authority vouches for", "vault/ceremony": "errors of shares", "vault/usage": "a leaf: its errors, and what a client calls its request",
 		"fsm": "domain types that it converts", "fsm/warrant": "a leaf: what issuers of certificates sign", "hsm": "algorithms and errors", "cluster": "errors of reaching other nodes",
 		"cluster/lease":   "a leaf: the lease that results are released under, looked at again where they are written",
 		"cluster/refusal": "a leaf: lines about refused connections, bounded as those of the cluster port", "cluster/lobby": "a leaf: who may wait without a handshake, as at the cluster port",

@@ -28,11 +28,11 @@ import (
 // readable are the methods that an auditor may call. All others of the API, those to come included, are refused him.
 var readable = []string{
 	"GetKey", "ListKeys", "KeyHistory", "GetPublicKey", "GetClass", "ListClasses", "CheckClass", "Status", "ListNodes", "ListCertificates", "ListEvents", "ReadRecords", "TreeHeads", "GetCheckpoint", "ProveKey", "ListUses", "GetAuthority",
-	"ListTrusted", "ListTokens",
+	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns",
 }
 
-// own are those by which everybody renews or ends his own certificate.
-var own = []string{"IssueCertificate", "RevokeCertificate", "RenewToken"}
+// own are those by which everybody renews or ends his own credentials, and executes his own requests.
+var own = []string{"IssueCertificate", "RevokeCertificate", "RenewToken", "GetProvider", "Login", "EnrolFactor", "VerifyFactor", "ResetFactor", "ExecuteRequest"}
 
 // eachMethod goes over the methods of the API that answer once, but for those by which everybody renews his own certificate.
 func eachMethod(do func(protoreflect.MethodDescriptor)) {

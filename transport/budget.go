@@ -43,11 +43,15 @@ func limitToPB(l fsm.UseLimit) *vaultpb.UseLimit {
 func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	now := s.vault.Control.State()
 	pb := addExport(addUses(keyToPB(k), now.Ledger().Uses(k)), k, k.Exports(now.Classes().Record(k.Class)))
-	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), now.Cluster().Hold.Holds(&k))
+	cluster := now.Cluster()
+	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }
 
-func addHold(k *vaultpb.Key, held bool) *vaultpb.Key {
-	k.Held = held
+// addHold says what stops the key beside its state.
+func addHold(k *vaultpb.Key, held bool, under *fsm.Lockdown) *vaultpb.Key {
+	if k.Held = held; under != nil {
+		k.Lockdown = under.Reason
+	}
 	return k
 }
 

@@ -60,21 +60,21 @@ func conversions() map[string]conversion {
 			"reserved": {"Holders"}, "window_started_at": {"Since"}, "renewed_at": {"Renewed"},
 		}, map[string]string{"KnownSince": "the key tells it", "Versions": "the versions tell it"}},
 		"key": {key, func() proto.Message {
-			return addHold(addCalendar(addExport(addUses(keyToPB(*key), inUse), *key, true), calendar), true)
+			return addHold(addCalendar(addExport(addUses(keyToPB(*key), inUse), *key, true), calendar), true, &fsm.Lockdown{Reason: "theft"})
 		},
 			map[string][]string{
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},
-				"exportable": {"NeverExportable"}, "held": {},
+				"exportable": {"NeverExportable"}, "held": {}, "lockdown": {},
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows"}},
 		"version": {version, usedVersion, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"exported_at": {"Dates"}, "suspended_for": {"State", "Reason"}, "suspended_index": {"State", "ChangedIndex"},
+			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
-				"Tainted":    "only imports look at it",
-				"Suspension": "the reason of a deactivated version tells it",
-				"Before":     internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
+				"Tainted":      "only imports look at it",
+				"ChangedIndex": internal,
+				"Before":       internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) }, map[string][]string{"hsm_library": {"Library"}},

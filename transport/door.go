@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -111,6 +112,9 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 	r.visitor.settle(ctx, d.current)
 	c.use = usage.Call{Door: r.visitor.door, Address: r.visitor.address, RequestID: id, Refused: &c.refused}
 	ctx = usage.WithCall(c, &c.use)
+	if r.method == vaultpb.Logins_Login_FullMethodName || r.method == vaultpb.Logins_GetProvider_FullMethodName { // they are for strangers, and catch up by themselves
+		r.minIndex = nil
+	}
 	if err = d.caughtUp(ctx, r.minIndex); err == nil {
 		err = do(ctx)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/oidc"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -54,6 +55,7 @@ var sentinels = []struct {
 	{control.ErrUninitialised, kind.Uninitialised},
 	{control.ErrCeremony, kind.Ceremony},
 	{control.ErrDisk, kind.Limit},
+	{oidc.ErrProvider, kind.Unavailable}, // another node may reach it
 	{guard.ErrNoLease, kind.Unavailable},
 	{guard.ErrNotForwarded, kind.Unavailable},
 	{guard.ErrFenced, kind.Unavailable},
@@ -91,13 +93,16 @@ func (d *door) explain(err error) error {
 		meta[kind.MetaPending] = strings.Join(each(pending.Pending, nodeName), ",")
 		return kind.New(kind.BarrierPending, err.Error(), meta)
 	case errors.As(err, &refused):
+		if refused.Request != "" {
+			meta[kind.MetaRequest] = refused.Request
+		}
 		if k := kindOf(refused.Code); k.Known() {
 			return kind.New(k, err.Error(), meta)
 		}
 	}
 	switch {
 	case errors.Is(err, policy.ErrNotUser):
-		meta[kind.MetaTry] = "ask an administrator; the label users of a key lists who may use it"
+		meta[kind.MetaTry] = "conclave why ACTION KEY, or ask an administrator: grants and the label users say who may use a key"
 	case errors.Is(err, control.ErrNotEnrolled):
 		meta[kind.MetaTry] = "another node: --addr HOST:PORT, or CONCLAVE_ADDR"
 	case errors.Is(err, policy.ErrRole):

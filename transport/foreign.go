@@ -47,9 +47,14 @@ func (v *visitor) outdated() bool {
 func (s clusterServer) TrustAuthority(ctx context.Context, r *vaultpb.TrustAuthorityRequest) (*vaultpb.OrderReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.OrderReply, error) {
 		a := r.GetAuthority()
-		index, err := s.vault.Members.Trust(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.ForeignAuthority{
+		trust := s.vault.Members.Trust
+		if a.GetProvider() != nil {
+			trust = s.vault.Logins.Trust
+		}
+		index, err := trust(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.TrustAuthority{Reason: r.GetReason(), Returning: r.GetReturning(), Authority: fsm.ForeignAuthority{
 			Name: a.GetName(), Certificates: a.GetCertificates(), Match: a.GetMatch(), Identity: a.GetIdentity(), Groups: a.GetGroups(), MaxLife: duration(a.GetMaxLife()),
-		}, r.GetReason())
+			Provider: providerFromPB(a.GetProvider()),
+		}})
 		return &vaultpb.OrderReply{Index: index}, err
 	})
 }
@@ -80,6 +85,7 @@ func (s clusterServer) ListTrusted(ctx context.Context, _ *vaultpb.ListTrustedRe
 func foreignToPB(a fsm.ForeignAuthority) *vaultpb.ForeignAuthority {
 	return &vaultpb.ForeignAuthority{
 		Name: a.Name, Certificates: a.Certificates, Match: a.Match, Identity: a.Identity, Groups: a.Groups, MaxLife: durationpb.New(a.MaxLife), Since: a.Since, SetBy: string(a.By), SetWith: a.With,
+		Provider: providerToPB(a.Provider),
 		Denied: each(a.Denied, func(d fsm.Denial) *vaultpb.Denial {
 			return &vaultpb.Denial{Serial: d.Serial, Identity: d.Identity, Reason: d.Reason, At: stamp(d.At)}
 		}),

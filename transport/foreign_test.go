@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"math/big"
 	"strings"
 	"testing"
@@ -239,7 +240,15 @@ func TestTrustEndsAtOnce(t *testing.T) {
 		{"the authority", func() error {
 			_, err := admin.DistrustAuthority(t.Context(), &vaultpb.DistrustAuthorityRequest{Name: "prod"})
 			return err
-		}, func() error { _, err := admin.TrustAuthority(t.Context(), prod.rule("prod")); return err }},
+		}, func() error {
+			again := prod.rule("prod")
+			if _, err := admin.TrustAuthority(t.Context(), again); err == nil {
+				return errors.New("the name is given again without --returning")
+			}
+			again.Returning = true
+			_, err := admin.TrustAuthority(t.Context(), again)
+			return err
+		}},
 	} {
 		t.Run(way.name, func(t *testing.T) {
 			if err := signs(t, api, "one"); err != nil {

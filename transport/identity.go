@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -24,9 +25,10 @@ type visitor struct {
 	credentials.CommonAuthInfo
 	door    string // protocol, as the usage log calls it
 	remote  net.Addr
-	address string // remote, as a text
-	shown   bool   // a certificate, which the handshake accepted
-	name    string // in the certificate, good or not; for logs only
+	address string     // remote, as a text
+	from    netip.Addr // of remote; zero if that is no IP address
+	shown   bool       // a certificate, which the handshake accepted
+	name    string     // in the certificate, good or not; for logs only
 	serial  string
 	who     policy.Principal
 	err     error     // why who is nobody
@@ -55,6 +57,8 @@ type clock func() (now time.Time, sure bool)
 // newVisitor looks at what a handshake proved.
 func newVisitor(state tls.ConnectionState, remote net.Addr, now clock) *visitor {
 	v := &visitor{clock: now, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, door: doorHTTP, remote: remote, address: remote.String()}
+	from, _ := netip.ParseAddrPort(v.address)
+	v.from = from.Addr().Unmap().WithZone("")
 	if state.NegotiatedProtocol == protocolGRPC {
 		v.door = doorGRPC
 	}
@@ -91,7 +95,9 @@ func (v *visitor) principal() (policy.Principal, error) {
 	}
 	switch now, sure := v.clock(); {
 	case !now.After(v.until):
-		return v.who, nil
+		who := v.who
+		who.Call = policy.Call{From: v.from, At: fsm.TimeOf(now)}
+		return who, nil
 	case !sure: // the next node may know better
 		return policy.Principal{}, kind.New(kind.Unavailable, fmt.Sprintf("your credential expired on %s by the clock of this node, which has not compared it with the other nodes'", v.until.Format(time.RFC3339)), nil)
 	}

@@ -288,7 +288,7 @@ func TestAKnownSerialNeedsItsKey(t *testing.T) {
 	// What an empty request, or a node without a lease as this one, is refused for before anybody asks who calls.
 	before := map[protoreflect.Name]kind.Kind{
 		"ExportKey": kind.InvalidArgument, "Decapsulate": kind.InvalidArgument, "Sign": kind.InvalidArgument, "Mac": kind.InvalidArgument, "Encrypt": kind.InvalidArgument, "SetBudget": kind.InvalidArgument,
-		"VerifyMac": kind.Unavailable, "GenerateDataKey": kind.Unavailable, "Agree": kind.Unavailable,
+		"VerifyMac": kind.Unavailable, "GenerateDataKey": kind.Unavailable, "Agree": kind.Unavailable, "GetProvider": kind.NotFound, "Login": kind.NotFound,
 	}
 	index, services := s.replica.Applied(), vaultpb.File_transport_vaultpb_vault_proto.Services()
 	for i := range services.Len() {

@@ -117,7 +117,7 @@ func (s keysServer) ChangeKey(ctx context.Context, r *vaultpb.ChangeKeyRequest) 
 		k, index, err := s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), changeFromPB(r))
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {
-			reply.SamePrivateKey = each(k.SamePrivateKey(s.vault.Control.State()), func(name fsm.KeyName) string { return string(name) })
+			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)
 		}
 		return reply, err
 	})

@@ -48,7 +48,7 @@ func TestClassesOverTheWire(t *testing.T) {
 		t.Errorf("updated %v", now)
 	}
 	raised.MinDestroyWait = durationpb.New(24 * time.Hour)
-	if _, err := c.UpdateClass(ctx, &vaultpb.UpdateClassRequest{RequestId: id(), Class: raised}); kind.Of(kind.Received(err)) != kind.NeedsApproval {
+	if _, err := c.UpdateClass(ctx, &vaultpb.UpdateClassRequest{RequestId: id(), Class: raised}); kind.Of(kind.Received(err)) != kind.Conflict { // nobody could approve
 		t.Errorf("lowered: %v", err)
 	}
 	raised.Algorithms = []string{"rot13"}

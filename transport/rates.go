@@ -149,7 +149,7 @@ func costOf(s *fsm.State, p policy.Principal, who client, method string, message
 	for _, a := range algorithmCosts {
 		switch {
 		case !strings.Contains(algorithm, a.name):
-		case !uses && who.officer:
+		case !uses && (who.officer || key == nil || policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil):
 			cost += a.generate
 		case uses && policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil: // else the wait would tell that the key exists
 			cost += a.use
@@ -166,7 +166,7 @@ func (r *rates) charge(ctx context.Context, method string, message any) (done fu
 	if cost > 0 {
 		err = r.pay(ctx, who.name, cost)
 	}
-	if err != nil || cost < dearCost || !who.officer && !usesKey(method) { // lists wait more than they compute
+	if err != nil || cost < dearCost || !who.officer && !usesKey(method) && cost <= 2*listCost { // lists wait more than they compute
 		return func() {}, err
 	}
 	leave, err := r.begin(ctx, who.name)

@@ -82,6 +82,18 @@ type (
 		vaultpb.UnimplementedClusterServer
 		answering
 	}
+	accessServer struct {
+		vaultpb.UnimplementedAccessServer
+		answering
+	}
+	approvalsServer struct {
+		vaultpb.UnimplementedApprovalsServer
+		answering
+	}
+	loginsServer struct {
+		vaultpb.UnimplementedLoginsServer
+		answering
+	}
 	logServer struct {
 		vaultpb.UnimplementedLogServer
 		answering
@@ -125,6 +137,7 @@ func New(cfg Config) *Server {
 	for service, answers := range map[*grpc.ServiceDesc]any{
 		&vaultpb.Keys_ServiceDesc: keysServer{answering: node}, &vaultpb.Classes_ServiceDesc: classesServer{answering: node},
 		&vaultpb.Crypto_ServiceDesc: cryptoServer{answering: node}, &vaultpb.Cluster_ServiceDesc: clusterServer{answering: node},
+		&vaultpb.Access_ServiceDesc: accessServer{answering: node}, &vaultpb.Approvals_ServiceDesc: approvalsServer{answering: node}, &vaultpb.Logins_ServiceDesc: loginsServer{answering: node},
 		&vaultpb.Log_ServiceDesc: logServer{answering: node}, &vaultpb.Ceremonies_ServiceDesc: ceremoniesServer{answering: node},
 	} {
 		s.rpc.RegisterService(service, answers)

@@ -22,7 +22,7 @@ const authorizationKey = "authorization"
 
 // bearer is who makes a request that has this header. The token alone says who: a bad one never falls back to the connection's certificate.
 func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
-	b := &visitor{CommonAuthInfo: v.CommonAuthInfo, door: v.door, remote: v.remote, address: v.address, proved: v.proved, clock: v.clock, conn: v.conn, exit: v.exit}
+	b := &visitor{CommonAuthInfo: v.CommonAuthInfo, door: v.door, remote: v.remote, address: v.address, from: v.from, proved: v.proved, clock: v.clock, conn: v.conn, exit: v.exit}
 	scheme, text, _ := strings.Cut(header[0], " ")
 	id, hash, err := warrant.ParseToken(strings.TrimSpace(text))
 	switch {
@@ -44,22 +44,21 @@ func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
 func (v *visitor) findToken(s *fsm.State) {
 	t := s.CertificateRecord(v.serial)
 	if t == nil || t.Token == nil || subtle.ConstantTimeCompare(t.Key[:], v.secret[:]) != 1 {
-		v.err = fmt.Errorf("%w: this cluster has no such token; an administrator makes one with: conclave token create", policy.ErrUnauthenticated)
+		v.err = fmt.Errorf("%w: this cluster has no such token; an administrator makes one (conclave token create), or log in again", policy.ErrUnauthenticated)
 		return
 	}
 	id, terms := fsm.ActorOf(s.ClusterID(), t.Role, t.Name), t.Token.Terms
 	v.name, v.until = string(id), t.End().Time()
-	from, _ := netip.ParseAddrPort(v.address) // what is no address is in no network
 	switch {
 	case len(terms.Networks) > 0 && !slices.ContainsFunc(terms.Networks, func(network string) bool {
 		p, err := netip.ParsePrefix(network)
-		return err == nil && p.Contains(from.Addr().Unmap().WithZone(""))
+		return err == nil && p.Contains(v.from)
 	}):
-		v.err = fmt.Errorf("%w: the token is bound to networks, and %s is in none of them", policy.ErrUnauthenticated, from.Addr())
+		v.err = fmt.Errorf("%w: the token is bound to networks, and %s is in none of them", policy.ErrUnauthenticated, v.from)
 	case t.Token.Bound() && terms.ClientKey != v.proved:
 		v.err = fmt.Errorf("%w: the token is bound to a client's key; connect with a certificate for that key", policy.ErrUnauthenticated)
 	default:
-		v.who, v.err = policy.Principal{ID: id, Credential: t.Credential, Factors: policy.FactorToken}, nil
+		v.who, v.err = policy.Principal{ID: id, Credential: t.Credential, Factors: policy.FactorToken, Groups: policy.NamesOf(t.Session().Groups)}, nil
 	}
 }
 
@@ -128,6 +127,7 @@ func tokenToPB(t fsm.Certificate) *vaultpb.Token {
 	pb := &vaultpb.Token{
 		Id: t.Serial, Role: string(t.Role), Name: t.Name, CreatedAt: stamp(t.NotBefore), ExpiresAt: stamp(t.Token.Expires), RenewableUntil: stamp(t.NotAfter),
 		Ttl: period(terms.TTL), Networks: terms.Networks, Keys: terms.Keys, Revoked: t.RevokedAt != 0, Reason: t.Reason, IssuedBy: string(t.By), IssuedWith: t.With,
+		Groups: t.Session().Groups, FactorUntil: stamp(t.Session().FactorUntil),
 	}
 	if t.Token.Bound() {
 		pb.ClientKeySha256 = hex.EncodeToString(terms.ClientKey[:])

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto"
-	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -472,9 +471,7 @@ func (a *Authority) signer(ctx context.Context, s *fsm.State, name fsm.KeyName) 
 	if err != nil {
 		return nil, fmt.Errorf("the authority's key: %w", err)
 	}
-	n, _ := s.Node(a.plane.Node)
-	me := policy.Principal{ID: fsm.ActorOf(s.ClusterID(), fsm.RoleNode, string(n.ID)), Credential: fsm.Credential{Key: sha256.Sum256(n.IdentityKey)}}
-	return ownKey{ctx, a.guard, guard.Request{Caller: me, Op: fsm.OpCertify, Name: name}, public}, nil
+	return ownKey{ctx, a.guard, guard.Request{Caller: a.plane.Self(s), Op: fsm.OpCertify, Name: name}, public}, nil
 }
 
 // ownKey is a key of the cluster as a crypto.Signer, within one call.

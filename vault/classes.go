@@ -2,7 +2,6 @@ package vault
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -62,15 +61,6 @@ func checkAlgorithms(c fsm.Class) error {
 	return nil
 }
 
-// checkDemands refuses what no caller of this release can give: keys of such a class would stop, and nobody could lower it again. It is no rule of the state machine,
-// because that stays the same when approvals can be collected.
-func checkDemands(c fsm.Class) error {
-	if len(c.Approvals) > 0 || c.MFA {
-		return fmt.Errorf("%w: class %s demands approvals or a second factor, which this release cannot collect: nobody could use its keys", control.ErrInvalid, c.Name)
-	}
-	return nil
-}
-
 // Create makes a custom class.
 func (cs *Classes) Create(ctx context.Context, c policy.Principal, id fsm.RequestID, class fsm.Class) (Class, uint64, error) {
 	return cs.write(ctx, c, id, class, fsm.CreateClass{Class: class})
@@ -82,7 +72,7 @@ func (cs *Classes) Update(ctx context.Context, c policy.Principal, id fsm.Reques
 }
 
 func (cs *Classes) write(ctx context.Context, c policy.Principal, id fsm.RequestID, class fsm.Class, cmd fsm.Command) (Class, uint64, error) {
-	if err := errors.Join(checkAlgorithms(class), checkDemands(class)); err != nil {
+	if err := checkAlgorithms(class); err != nil {
 		return Class{}, 0, err
 	}
 	if _, err := cs.plane.Order(ctx, c, id, cmd); err != nil {
@@ -127,8 +117,6 @@ func (cs *Classes) Check(ctx context.Context, c policy.Principal, class fsm.Clas
 		class, name = to.Class, k.Class
 	} else if err := fsm.ValidClass(class); err != nil {
 		return fsm.ClassCheck{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
-	} else if err := checkDemands(class); err != nil {
-		return fsm.ClassCheck{}, 0, err
 	}
 	was, err := classIn(s, name)
 	if err != nil {

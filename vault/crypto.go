@@ -58,8 +58,12 @@ func (cr *Crypto) Sign(ctx context.Context, c policy.Principal, name fsm.KeyName
 	if err := limited(in.Message, "message"); err != nil {
 		return Output{}, err
 	}
+	given := &guard.Input{Data: in.Message, Scheme: in.Scheme}
+	if in.Prehashed {
+		given.Data, given.Prehashed = in.Digest, true
+	}
 	var out Output
-	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpSign, Name: name, Version: n, Bytes: uint64(len(in.Message) + len(in.Digest))},
+	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpSign, Name: name, Version: n, Bytes: uint64(len(in.Message) + len(in.Digest)), Input: given},
 		func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {
 			alg := hsm.Algorithm(s.Key.Algorithm)
 			if err := in.Validate(alg); err != nil {
@@ -88,7 +92,7 @@ func (cr *Crypto) MAC(ctx context.Context, c policy.Principal, name fsm.KeyName,
 		return Output{}, err
 	}
 	var out Output
-	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpMAC, Name: name, Version: n, Bytes: uint64(len(data))},
+	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpMAC, Name: name, Version: n, Bytes: uint64(len(data)), Input: &guard.Input{Data: data}},
 		func(ctx context.Context, k guard.Key, _ guard.Selected) (err error) {
 			out.Bytes, err = k.MAC(ctx, data)
 			return err
@@ -104,7 +108,7 @@ func (cr *Crypto) Encrypt(ctx context.Context, c policy.Principal, name fsm.KeyN
 	if err := encryptable(plaintext, bound); err != nil { // before it is asked whether there is such a key: the answer must tell strangers nothing
 		return Output{}, err
 	}
-	if public, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name}); err != nil {
+	if public, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name, Input: &guard.Input{Context: bound}}); err != nil {
 		return Output{}, err
 	} else if public {
 		return cr.encryptPublic(ctx, c, name, n, plaintext, bound)
@@ -123,7 +127,9 @@ func (cr *Crypto) encrypt(ctx context.Context, req guard.Request, plaintext []by
 	if err := encryptable(plaintext, bound); err != nil {
 		return Output{}, err
 	}
-	req.Bytes = uint64(len(plaintext))
+	if req.Bytes = uint64(len(plaintext)); req.Input == nil {
+		req.Input = &guard.Input{Context: bound}
+	}
 	var out Output
 	s, err := cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, s guard.Selected) error {
 		head, err := newHeader(s.Key.ID, s.Version.Version)
@@ -145,18 +151,18 @@ func (cr *Crypto) Decrypt(ctx context.Context, c policy.Principal, name fsm.KeyN
 	if len(in.Bytes) > MaxData+maxOverhead {
 		return Output{}, fmt.Errorf("%w: a ciphertext of %d bytes, at most %d", control.ErrInvalid, len(in.Bytes), MaxData+maxOverhead)
 	}
-	if private, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Reason: in.Reason}); err != nil {
+	if private, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Reason: in.Reason, Input: in.input()}); err != nil {
 		return Output{}, err
 	} else if private {
 		return cr.decryptPrivate(ctx, c, name, in)
 	}
-	return cr.decrypt(ctx, c, fsm.OpDecrypt, name, in)
+	return cr.decrypt(ctx, guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Input: in.input()}, in)
 }
 
 // decrypt opens for an operation: fsm.OpDecrypt, or fsm.OpRewrap, whose plaintext stays in the node.
-func (cr *Crypto) decrypt(ctx context.Context, c policy.Principal, op fsm.Action, name fsm.KeyName, in Ciphertext) (Output, error) {
+func (cr *Crypto) decrypt(ctx context.Context, req guard.Request, in Ciphertext) (Output, error) {
 	head, body, headErr := parseHeader(in.Bytes)
-	req := guard.Request{Caller: c, Op: op, Name: name, Version: head.version, Reason: in.Reason, Bytes: uint64(len(body))}
+	req.Version, req.Reason, req.Bytes = head.version, in.Reason, uint64(len(body))
 	if headErr != nil { // who may not use the key learns nothing about the ciphertext either
 		if _, err := cr.guard.Inspect(ctx, req); err != nil {
 			return Output{}, err
@@ -174,7 +180,7 @@ func (cr *Crypto) decrypt(ctx context.Context, c policy.Principal, op fsm.Action
 		out.Bytes, err = k.Decrypt(ctx, body, head.aad(in.Context))
 		return err
 	})
-	if errors.Is(err, guard.ErrNotFound) && head.version != 0 && cr.keyExists(name) {
+	if errors.Is(err, guard.ErrNotFound) && head.version != 0 && cr.keyExists(req.Name) {
 		err = fmt.Errorf("%w: the key has no version %d", control.ErrNotVerified, head.version)
 	}
 	return finish(out, s, cr.orLost(notVerified(err)))
@@ -197,12 +203,13 @@ func (cr *Crypto) Rewrap(ctx context.Context, c policy.Principal, name fsm.KeyNa
 	if len(in.Bytes) > MaxData+maxOverhead {
 		return Output{}, 0, fmt.Errorf("%w: a ciphertext of %d bytes, at most %d", control.ErrInvalid, len(in.Bytes), MaxData+maxOverhead)
 	}
-	opened, err := cr.decrypt(ctx, c, fsm.OpRewrap, name, in)
+	given := in.input()
+	opened, err := cr.decrypt(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name, Input: given}, in)
 	if err != nil {
 		return Output{}, 0, err
 	}
 	defer clear(opened.Bytes)
-	out, err = cr.encrypt(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name}, opened.Bytes, in.Context)
+	out, err = cr.encrypt(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, PartOf: fsm.OpRewrap, Name: name, Input: given}, opened.Bytes, in.Context)
 	return out, opened.Version, err
 }
 

@@ -10,10 +10,13 @@
 //	Seal      vault/seal      custodians, and whether this process may use the master
 //	Members   vault/members   nodes and clients: founding, admission, removal, certificates, status
 //	Record    vault/record    the lifecycle log
+//	Access    vault/access    grants, groups and requests for approval
+//	Logins    vault/oidc      sessions by a provider's word
+//	Factors   factors.go: TOTP devices
 //	Keys      keys.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys
 //	Classes   classes.go
-//	Uses      uses.go: what the usage logs of all nodes have
+//	Uses      uses.go: what the usage logs of all nodes have; replay.go: what a change would have refused
 //	Backups   backup.go: the cluster in a file of vault/backup
 //	          budget.go: the cluster's side of use budgets; schedule.go: what is due, and destruction
 //

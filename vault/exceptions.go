@@ -6,10 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // maxExceptions bounds the exceptions that a node remembers. Beyond it they are recorded anew, which costs an entry and nothing else.
@@ -23,7 +22,7 @@ type exceptions struct {
 
 // exception is what one entry covers: this person, with this certificate, for this reason.
 type exception struct {
-	serial  string
+	who     fsm.Credential
 	key     fsm.KeyID
 	version fsm.Version
 	op      fsm.Action
@@ -46,23 +45,25 @@ func (e *exceptions) add(x exception, now time.Time) {
 	e.until[x] = now.Add(fsm.ExceptionWindow)
 }
 
-// recordException returns when the log has that an administrator uses a version against its state, and this node has applied it. Time counts from before the entry, so
+// recordException returns when the log has that somebody uses a version against its state, and this node has applied it. Time counts from before the entry, so
 // that it ends here before the log says.
 func (cr *Crypto) recordException(ctx context.Context, r guard.Request, sel guard.Selected) error {
-	x := exception{serial: r.Caller.Serial, key: sel.Key.ID, version: sel.Version.Version, op: r.Op, reason: r.Reason}
+	x := exception{who: r.Caller.Credential, key: sel.Key.ID, version: sel.Version.Version, op: r.Op, reason: r.Reason}
 	now := time.Now()
 	if cr.exceptions.covers(x, now) {
 		return nil
 	}
-	id, err := uuid.NewV7()
-	if err != nil {
-		return err
-	}
-	_, err = cr.plane.Order(ctx, r.Caller, fsm.RequestID(id.String()), fsm.RecordException{
+	_, err := cr.plane.OrderOnce(ctx, r.Caller, fsm.RecordException{
 		Name: sel.Key.Name, ID: x.key, Version: x.version, Operation: x.op, Reason: x.reason, Node: cr.node,
 	})
 	if err == nil {
 		cr.exceptions.add(x, now)
 	}
+	return err
+}
+
+// spendApproval returns when the log has that an approval was spent for a use. Without one it opens a request, and fails.
+func (cr *Crypto) spendApproval(ctx context.Context, c policy.Principal, use fsm.UseKey) error {
+	_, err := cr.plane.OrderOnce(ctx, c, use)
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/access"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/foreign"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -95,7 +96,7 @@ func sorted(labels []fsm.Label) []fsm.Label {
 
 // mayCreate refuses early what the state machine would refuse later, before the HSM works for a stranger.
 func (ks *Keys) mayCreate(ctx context.Context, c policy.Principal, a fsm.Action, n NewKey) error {
-	if err := ks.plane.Authorize(ctx, c, a, ks.plane.State().OfKey(n.Name)); err != nil {
+	if err := ks.plane.Authorize(ctx, c, a, ks.plane.State().Concerned(n.command("", fsm.Material{}))); err != nil {
 		return err
 	}
 	if err := fsm.ValidKeyName(string(n.Name)); err != nil {
@@ -194,6 +195,17 @@ func (ks *Keys) Order(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	return ks.written(ctx, name, r)
 }
 
+// Twins are the keys with the same private half as k that can still be used, as far as the caller may read them.
+func (ks *Keys) Twins(c policy.Principal, k fsm.Key) (names []string) {
+	s := ks.plane.State()
+	for _, name := range k.SamePrivateKey(s) {
+		if policy.Authorize(s, c, fsm.ReadKey, s.OfKey(name)) == nil {
+			names = append(names, string(name))
+		}
+	}
+	return names
+}
+
 // Update changes labels, words, links and planned dates of a key. Taking users away is a restriction; it says who of them may use the key all the same.
 func (ks *Keys) Update(ctx context.Context, c policy.Principal, id fsm.RequestID, u fsm.UpdateKey) (k fsm.Key, still []Admitted, index uint64, err error) {
 	if u.Owner != nil && !strings.HasPrefix(string(*u.Owner), "spiffe://") { // a short form: user/bob
@@ -224,7 +236,7 @@ func (ks *Keys) Update(ctx context.Context, c policy.Principal, id fsm.RequestID
 // Admitted is a user who was taken out of a key's label users, and may use the key all the same.
 type Admitted struct {
 	User    string // as the label had it; "" after a repeated request: nobody knows any more whom the first one took
-	Through string // another name in the label, or administrator/NAME
+	Through string // another name in the label, a grant, or administrator/NAME
 	Some    bool   // only some of those whom Through admits; the authority's rule cannot tell which
 }
 
@@ -235,6 +247,9 @@ func stillAdmitted(s *fsm.State, k fsm.Key, taken []string) (all []Admitted) {
 			if may, always := foreign.Both(s, cmp.Or(user, name), name); may && (user != "" || name[0] == '@') {
 				all = append(all, Admitted{User: user, Through: name, Some: !always})
 			}
+		}
+		for _, g := range access.UsesOf(s, fsm.Who(user), &k) {
+			all = append(all, Admitted{User: user, Through: "grant " + g.ID(), Some: g.Conditional()})
 		}
 		if user != "" && slices.ContainsFunc(s.Certificates("", 0), func(c fsm.Certificate) bool {
 			return c.Role == fsm.RoleAdministrator && c.Name == user && c.RevokedAt == 0 && !s.Time().After(c.NotAfter)
@@ -324,10 +339,10 @@ func (f KeyFilter) matches(k fsm.Key) bool {
 		!slices.ContainsFunc(f.Labels, func(want string) bool { return !labelled(k, want) })
 }
 
-// inState: a key that was rotated is active, and what its compromised version signed is still in the world; what an older version encrypted is lost with it.
+// inState: an older version that is active still signs, and one that waits will. What a compromised version signed is still in the world; what an older one encrypted is lost with it.
 func (f KeyFilter) inState(k fsm.Key) bool {
 	return among(f.States, k.PrimaryVersion().State.String()) || slices.ContainsFunc(k.Versions, func(v fsm.KeyVersion) bool {
-		return (v.State == fsm.StateCompromised || v.State == fsm.StateDestroyScheduled || v.State == fsm.StateDestroying) && slices.Contains(f.States, v.State.String())
+		return (v.State <= fsm.StateActive || v.State == fsm.StateCompromised || v.State == fsm.StateDestroyScheduled || v.State == fsm.StateDestroying) && slices.Contains(f.States, v.State.String())
 	})
 }
 

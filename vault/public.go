@@ -59,6 +59,8 @@ type Ciphertext struct {
 	Reason  string      // where a class asks for one
 }
 
+func (c Ciphertext) input() *guard.Input { return &guard.Input{Data: c.Bytes, Context: c.Context} }
+
 // maxPrivateTries bounds the versions that a ciphertext is tried with if it is said of none: a private RSA operation takes milliseconds of a
 // device, and a key may have a thousand versions.
 const maxPrivateTries = 8
@@ -68,7 +70,7 @@ const maxPrivateTries = 8
 func (cr *Crypto) decryptPrivate(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext) (Output, error) {
 	var plaintext []byte
 	failed := map[fsm.Version]bool{} // eachVersion comes again after catching up, for what is new then
-	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Version: in.Version, Reason: in.Reason, Bytes: uint64(len(in.Bytes))}
+	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Version: in.Version, Reason: in.Reason, Bytes: uint64(len(in.Bytes)), Input: in.input()}
 	out, ok, err := cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
 		if failed[req.Version] || len(failed) == maxPrivateTries {
 			return guard.Selected{}, hsm.ErrVerify
@@ -124,7 +126,7 @@ func (cr *Crypto) Agree(ctx context.Context, c policy.Principal, name fsm.KeyNam
 		return Output{}, fmt.Errorf("%w: the peer's public key has %d bytes; the limit is %d", control.ErrInvalid, len(peer), maxPeerKey)
 	}
 	var out Output
-	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpDerive, Name: name, Version: n, Bytes: uint64(len(peer))},
+	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpDerive, Name: name, Version: n, Bytes: uint64(len(peer)), Input: &guard.Input{Data: peer}},
 		func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {
 			if _, err := hsm.ParsePublicKey(hsm.Algorithm(s.Key.Algorithm), peer); err != nil {
 				return fmt.Errorf("%w: the peer's public key: %w", control.ErrInvalid, err)
@@ -167,7 +169,7 @@ func (cr *Crypto) Decapsulate(ctx context.Context, c policy.Principal, name fsm.
 		return Output{}, fmt.Errorf("%w: give the version of the public key that was used to encapsulate: the ciphertext does not name it", control.ErrInvalid)
 	}
 	var out Output
-	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpDecapsulate, Name: name, Version: n, Reason: reason, Bytes: uint64(len(ciphertext))},
+	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpDecapsulate, Name: name, Version: n, Reason: reason, Bytes: uint64(len(ciphertext)), Input: &guard.Input{Data: ciphertext}},
 		func(ctx context.Context, k guard.Key, _ guard.Selected) (err error) {
 			out.Bytes, err = k.Decapsulate(ctx, ciphertext)
 			return err

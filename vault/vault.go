@@ -14,10 +14,12 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/access"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/oidc"
 	"github.com/conclave-vault/conclave/vault/record"
 	"github.com/conclave-vault/conclave/vault/replica"
 	"github.com/conclave-vault/conclave/vault/seal"
@@ -87,6 +89,9 @@ type Vault struct {
 	Seal    *seal.Keeper
 	Members *members.Keeper
 	Record  *record.Keeper
+	Access  *access.Keeper
+	Logins  *oidc.Logins
+	Factors *Factors
 	Keys    *Keys
 	Crypto  *Crypto
 	Classes *Classes
@@ -122,7 +127,7 @@ func New(cfg Config) (*Vault, error) {
 		Keys: cfg.Keys, Lease: cfg.Lease, Available: cfg.AvailableLease, WantAvailable: cfg.WantAvailableLease, Disputed: cfg.Disputed,
 		State: cfg.Replica.State, Unsealed: mayUse, CatchUp: v.Control.CatchUp,
 		CacheKeys: cfg.CacheKeys, ClusterID: v.Control.ClusterID,
-		Node: cfg.Node, Boot: cfg.Boot, Reserve: v.budgets.reserve, Background: v.Control.Background, Except: v.Crypto.recordException, Uses: cfg.Usage, Forwarded: cfg.Forwarded,
+		Node: cfg.Node, Boot: cfg.Boot, Reserve: v.budgets.reserve, Background: v.Control.Background, Except: v.Crypto.recordException, Approve: v.Crypto.spendApproval, Uses: cfg.Usage, Forwarded: cfg.Forwarded,
 	})
 	v.budgets.guard, v.Crypto.guard = g, g
 	cfg.Replica.OnPublish(g.Unfence)
@@ -135,6 +140,8 @@ func New(cfg Config) (*Vault, error) {
 	})
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity()})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
+	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control)
+	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}

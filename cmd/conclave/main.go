@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"crypto"
 	"os"
 	"os/signal"
 	"syscall"
@@ -31,6 +32,9 @@ func run() int {
 	context.AfterFunc(ctx, stop) // whatever does not end at the first signal, the second one ends
 	return cli.Run(ctx, cli.Deps{
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
+		Custodian: func(env *cli.Env, c *cobra.Command) func() (string, crypto.Signer, func(), error) {
+			return custody.Approver(env, c)
+		},
 		Commands: func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
 				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), dev.Command(), token.Command(env, node.Running), bench.Command(env),

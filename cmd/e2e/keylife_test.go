@@ -345,13 +345,11 @@ func classes(t *testing.T, c *devCluster) {
 	who, m := c.admin, file(t, []byte("class"))
 	for _, class := range []string{"public-trust", "standard", "low"} {
 		who.ok(t, "key", "create", "class/"+class, "--algorithm", "ecdsa-p256", "--class", class)
-		who.ok(t, "sign", "class/"+class, "--in", m)
+		who.exits(t, map[string]int{"public-trust": 5}[class], "sign", "class/"+class, "--in", m) // two custodians approve each use
 	}
 	// What nobody can give is not demanded, and a slip that stops keys has a way back.
 	who.ok(t, "class", "create", "frozen", "--from", "standard")
-	for _, demand := range [][]string{{"--approval", "use:2"}, {"--mfa"}, {"--approval", "use:2", "--dry-run"}} {
-		who.refuses(t, 2, "which this release cannot collect", append([]string{"class", "update", "frozen"}, demand...)...)
-	}
+	who.refuses(t, 1, "only 3 can approve", "class", "update", "frozen", "--approval", "use:4")
 	who.ok(t, "key", "set-class", "class/standard", "frozen")
 	who.ok(t, "class", "update", "frozen", "--budget-operations", "1", "--budget-period", "365d")
 	who.ok(t, "sign", "class/standard", "--in", m)

@@ -1,7 +1,7 @@
-// Package warrant is the signed word of whoever issues a client's certificate or API token. Programs of clients sign it, and every replica of the state
-// machine verifies it: so no node can make anybody an administrator, whatever it says about its callers.
+// Package warrant is what clients sign and every replica of the state machine verifies: the warrant for a certificate or an API token, the verdict on a request, a review.
+// So no node can make anybody an administrator, or approve anything, whatever it says about its callers.
 //
-// It is a leaf: state machine and client share it. What a warrant allows is the state machine's affair.
+// It is a leaf: state machine and client share it. What a signature allows is the state machine's affair.
 package warrant
 
 import (
@@ -55,15 +55,18 @@ type Signature struct {
 	Value []byte `cbor:"2,keyasint,omitempty"` // Ed25519, or ECDSA as r and s in the curve's size, one after the other
 }
 
-// message is each field in text behind its length in four bytes: no two warrants have the same.
-func (g Warrant) message() []byte {
-	var m []byte
-	for _, field := range append([]string{
-		"conclave/v1/warrant", g.Issuer, g.Request, g.Role, g.Name, hex.EncodeToString(g.Key[:]), strconv.FormatInt(g.Life.Milliseconds(), 10), strconv.FormatBool(g.Returning),
-	}, g.Token.fields()...) {
+// message is each field behind its length in four bytes: no two lists have the same. The first field says what the message is for.
+func message(fields ...string) (m []byte) {
+	for _, field := range fields {
 		m = append(binary.BigEndian.AppendUint32(m, uint32(len(field))), field...)
 	}
 	return m
+}
+
+func (g Warrant) message() []byte {
+	return message(append([]string{
+		"conclave/v1/warrant", g.Issuer, g.Request, g.Role, g.Name, hex.EncodeToString(g.Key[:]), strconv.FormatInt(g.Life.Milliseconds(), 10), strconv.FormatBool(g.Returning),
+	}, g.Token.fields()...)...)
 }
 
 // Serial is the serial number of the one certificate that a warrant is good for. It is positive, and always sixteen bytes long.
@@ -101,8 +104,13 @@ func schemeOf(spki []byte) (scheme, []byte, bool) {
 	return scheme{}, nil, false
 }
 
-// Sign signs with the private key of the issuer's certificate, which may be in a device. ErrKey if it cannot.
+// Sign signs with the private key of the issuer's certificate.
 func (g Warrant) Sign(private crypto.PrivateKey) (Signature, error) {
+	return Sign(private, g.message())
+}
+
+// Sign signs a message of this package with a key, which may be in a device. ErrKey if it cannot.
+func Sign(private crypto.PrivateKey, message []byte) (Signature, error) {
 	key, ok := private.(crypto.Signer)
 	if !ok {
 		return Signature{}, fmt.Errorf("%w: it is a %T", ErrKey, private)
@@ -115,7 +123,7 @@ func (g Warrant) Sign(private crypto.PrivateKey) (Signature, error) {
 	if !ok {
 		return Signature{}, fmt.Errorf("%w: it is neither P-256 nor P-384 nor Ed25519", ErrKey)
 	}
-	value, err := key.Sign(rand.Reader, s.digest(g.message()), s.hash)
+	value, err := key.Sign(rand.Reader, s.digest(message), s.hash)
 	if err != nil {
 		return Signature{}, fmt.Errorf("%w: %w", ErrKey, err)
 	}
@@ -128,20 +136,23 @@ func (g Warrant) Sign(private crypto.PrivateKey) (Signature, error) {
 }
 
 // Signs reports whether the signature is one of g by its Key. Whose key that is, the caller must know.
-func (s Signature) Signs(g Warrant) bool {
+func (s Signature) Signs(g Warrant) bool { return s.Verifies(g.message()) }
+
+// Verifies is Signs for any message of this package.
+func (s Signature) Verifies(message []byte) bool {
 	by, key, ok := schemeOf(s.Key)
 	if !ok {
 		return false
 	}
 	if by.curve == nil {
-		return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, g.message(), s.Value)
+		return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, message, s.Value)
 	}
 	public, err := ecdsa.ParseUncompressedPublicKey(by.curve, key)
 	half := size(by.curve)
 	if err != nil || len(s.Value) != 2*half {
 		return false
 	}
-	return ecdsa.Verify(public, by.digest(g.message()), new(big.Int).SetBytes(s.Value[:half]), new(big.Int).SetBytes(s.Value[half:]))
+	return ecdsa.Verify(public, by.digest(message), new(big.Int).SetBytes(s.Value[:half]), new(big.Int).SetBytes(s.Value[half:]))
 }
 
 func size(c elliptic.Curve) int { return (c.Params().BitSize + 7) / 8 }

@@ -258,6 +258,126 @@ func (c *Client) ConfirmClock(ctx context.Context, in *vaultpb.ConfirmClockReque
 	return invoke[vaultpb.ConfirmClockReply](ctx, c, vaultpb.Cluster_ConfirmClock_FullMethodName, in, opts)
 }
 
+// ChangeGrants removes grants and adds others, all or none. What narrows is in force on every node when the call returns.
+func (c *Client) ChangeGrants(ctx context.Context, in *vaultpb.ChangeGrantsRequest, opts ...grpc.CallOption) (*vaultpb.ListGrantsReply, error) {
+	return invoke[vaultpb.ListGrantsReply](ctx, c, vaultpb.Access_ChangeGrants_FullMethodName, in, opts)
+}
+
+// ListGrants lists by id the caller's own grants, and those of the paths that he oversees.
+func (c *Client) ListGrants(ctx context.Context, in *vaultpb.ListGrantsRequest, opts ...grpc.CallOption) (*vaultpb.ListGrantsReply, error) {
+	return invoke[vaultpb.ListGrantsReply](ctx, c, vaultpb.Access_ListGrants_FullMethodName, in, opts)
+}
+
+// ListGrantChanges lists the last 10,000 additions and removals, the oldest first.
+func (c *Client) ListGrantChanges(ctx context.Context, in *vaultpb.ListGrantsRequest, opts ...grpc.CallOption) (*vaultpb.ListGrantChangesReply, error) {
+	return invoke[vaultpb.ListGrantChangesReply](ctx, c, vaultpb.Access_ListGrantChanges_FullMethodName, in, opts)
+}
+
+// StartReview puts every grant within a path up for review.
+func (c *Client) StartReview(ctx context.Context, in *vaultpb.StartReviewRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Access_StartReview_FullMethodName, in, opts)
+}
+
+// DecideReview confirms grants or revokes them. The Go client adds the reviewer's signature.
+func (c *Client) DecideReview(ctx context.Context, in *vaultpb.DecideReviewRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Access_DecideReview_FullMethodName, in, opts)
+}
+
+// ChangeGroup adds members to a group of the cluster, and removes others.
+func (c *Client) ChangeGroup(ctx context.Context, in *vaultpb.ChangeGroupRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Access_ChangeGroup_FullMethodName, in, opts)
+}
+
+// ListGroups lists the members of all groups.
+func (c *Client) ListGroups(ctx context.Context, in *vaultpb.ListGroupsRequest, opts ...grpc.CallOption) (*vaultpb.ListGroupsReply, error) {
+	return invoke[vaultpb.ListGroupsReply](ctx, c, vaultpb.Access_ListGroups_FullMethodName, in, opts)
+}
+
+// Explain says whether somebody may do something, and why. It changes nothing.
+func (c *Client) Explain(ctx context.Context, in *vaultpb.ExplainRequest, opts ...grpc.CallOption) (*vaultpb.ExplainReply, error) {
+	return invoke[vaultpb.ExplainReply](ctx, c, vaultpb.Access_Explain_FullMethodName, in, opts)
+}
+
+// WhoCan lists everybody whom a role, a label or a grant gives an action on a path.
+func (c *Client) WhoCan(ctx context.Context, in *vaultpb.WhoCanRequest, opts ...grpc.CallOption) (*vaultpb.WhoCanReply, error) {
+	return invoke[vaultpb.WhoCanReply](ctx, c, vaultpb.Access_WhoCan_FullMethodName, in, opts)
+}
+
+// ReplayUses sums up the usage logs. With a change, which is not made, it has only the uses that the change would have refused.
+func (c *Client) ReplayUses(ctx context.Context, in *vaultpb.ReplayUsesRequest, opts ...grpc.CallOption) (*vaultpb.ReplayUsesReply, error) {
+	return invoke[vaultpb.ReplayUsesReply](ctx, c, vaultpb.Access_ReplayUses_FullMethodName, in, opts)
+}
+
+// RequireApproval sets what the whole cluster demands for an operation. Lowering a rule needs the approval that the rule demands.
+func (c *Client) RequireApproval(ctx context.Context, in *vaultpb.RequireApprovalRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_RequireApproval_FullMethodName, in, opts)
+}
+
+// ListApprovals lists what the cluster and its classes demand.
+func (c *Client) ListApprovals(ctx context.Context, in *vaultpb.ListApprovalsRequest, opts ...grpc.CallOption) (*vaultpb.ListApprovalsReply, error) {
+	return invoke[vaultpb.ListApprovalsReply](ctx, c, vaultpb.Approvals_ListApprovals_FullMethodName, in, opts)
+}
+
+// ListRequests lists the requests that the caller has made or can approve; all, for whoever reads the lifecycle log.
+func (c *Client) ListRequests(ctx context.Context, in *vaultpb.ListRequestsRequest, opts ...grpc.CallOption) (*vaultpb.ListRequestsReply, error) {
+	return invoke[vaultpb.ListRequestsReply](ctx, c, vaultpb.Approvals_ListRequests_FullMethodName, in, opts)
+}
+
+// GetRequest shows one, with its command in words.
+func (c *Client) GetRequest(ctx context.Context, in *vaultpb.GetRequestRequest, opts ...grpc.CallOption) (*vaultpb.RequestReply, error) {
+	return invoke[vaultpb.RequestReply](ctx, c, vaultpb.Approvals_GetRequest_FullMethodName, in, opts)
+}
+
+// DecideRequest approves a request or rejects it; its requester withdraws it so. Client.Decide of the Go client makes the signature.
+func (c *Client) DecideRequest(ctx context.Context, in *vaultpb.DecideRequestRequest, opts ...grpc.CallOption) (*vaultpb.RequestReply, error) {
+	return invoke[vaultpb.RequestReply](ctx, c, vaultpb.Approvals_DecideRequest_FullMethodName, in, opts)
+}
+
+// ExecuteRequest executes an approved request for its requester, unless it is one whose call he has to repeat.
+func (c *Client) ExecuteRequest(ctx context.Context, in *vaultpb.ExecuteRequestRequest, opts ...grpc.CallOption) (*vaultpb.RequestReply, error) {
+	return invoke[vaultpb.RequestReply](ctx, c, vaultpb.Approvals_ExecuteRequest_FullMethodName, in, opts)
+}
+
+// StartLockdown suspends all keys of a class, a label or an owner, later ones too. No node uses one when the call returns.
+func (c *Client) StartLockdown(ctx context.Context, in *vaultpb.LockdownRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_StartLockdown_FullMethodName, in, opts)
+}
+
+// LiftLockdown ends that, and always needs approval.
+func (c *Client) LiftLockdown(ctx context.Context, in *vaultpb.LockdownRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_LiftLockdown_FullMethodName, in, opts)
+}
+
+// ListLockdowns lists those in force.
+func (c *Client) ListLockdowns(ctx context.Context, in *vaultpb.ListLockdownsRequest, opts ...grpc.CallOption) (*vaultpb.ListLockdownsReply, error) {
+	return invoke[vaultpb.ListLockdownsReply](ctx, c, vaultpb.Approvals_ListLockdowns_FullMethodName, in, opts)
+}
+
+// GetProvider says where to log in. It needs no credential.
+func (c *Client) GetProvider(ctx context.Context, in *vaultpb.GetProviderRequest, opts ...grpc.CallOption) (*vaultpb.GetProviderReply, error) {
+	return invoke[vaultpb.GetProviderReply](ctx, c, vaultpb.Logins_GetProvider_FullMethodName, in, opts)
+}
+
+// Login exchanges a provider's token for a session, which is an API token. It needs no credential.
+func (c *Client) Login(ctx context.Context, in *vaultpb.LoginRequest, opts ...grpc.CallOption) (*vaultpb.LoginReply, error) {
+	return invoke[vaultpb.LoginReply](ctx, c, vaultpb.Logins_Login_FullMethodName, in, opts)
+}
+
+// EnrolFactor gives the caller the secret of a TOTP device. It counts once VerifyFactor has seen a code of it.
+func (c *Client) EnrolFactor(ctx context.Context, in *vaultpb.EnrolFactorRequest, opts ...grpc.CallOption) (*vaultpb.EnrolFactorReply, error) {
+	return invoke[vaultpb.EnrolFactorReply](ctx, c, vaultpb.Logins_EnrolFactor_FullMethodName, in, opts)
+}
+
+// VerifyFactor takes a code, once. It counts for five minutes, for the credential that showed it, on every node.
+func (c *Client) VerifyFactor(ctx context.Context, in *vaultpb.VerifyFactorRequest, opts ...grpc.CallOption) (*vaultpb.VerifyFactorReply, error) {
+	return invoke[vaultpb.VerifyFactorReply](ctx, c, vaultpb.Logins_VerifyFactor_FullMethodName, in, opts)
+}
+
+// ResetFactor forgets somebody's device, and always needs approval.
+func (c *Client) ResetFactor(ctx context.Context, in *vaultpb.ResetFactorRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Logins_ResetFactor_FullMethodName, in, opts)
+}
+
 // ListEvents lists the lifecycle log, or what a filter chooses of it, the oldest first.
 func (c *Client) ListEvents(ctx context.Context, in *vaultpb.ListEventsRequest, opts ...grpc.CallOption) (*vaultpb.EventList, error) {
 	return invoke[vaultpb.EventList](ctx, c, vaultpb.Log_ListEvents_FullMethodName, in, opts)

@@ -17,6 +17,9 @@ import (
 // role and name are empty they are the caller's. Without a life it is the usual one, and for the caller's own as long as the present one was. Without a
 // certificate nothing is signed: every node refuses the connection, and says why.
 func (c Config) warranted(args any, id string) (any, error) {
+	if asked, ok := args.(*vaultpb.DecideReviewRequest); ok && len(asked.GetSignature()) == 0 && c.signer() != nil {
+		return c.reviewed(asked, id)
+	}
 	if len(c.Certificate.Certificate) == 0 || c.APIToken != "" {
 		return args, nil
 	}

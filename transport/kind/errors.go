@@ -16,6 +16,7 @@ const (
 	MetaIndex   = "index"   // the log index at which the request is committed
 	MetaPending = "pending" // comma list of the nodes that a barrier still waits for
 	MetaTry     = "try"     // the command that a person should run next
+	MetaRequest = "request" // the id of the request that waits for approval
 	// MetaUnknownIndex is a demanded index that the cluster has not committed.
 	MetaUnknownIndex = "unknown_index"
 	// MetaRetryAfter is in a LIMIT that passes by itself: the seconds after which to call again.

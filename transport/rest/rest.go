@@ -186,7 +186,7 @@ func (f filling) Invoke(ctx context.Context, method string, args, reply any, opt
 			m.Set(field, protoreflect.ValueOfString(ids[0]))
 		}
 	}
-	if field := m.Descriptor().Fields().ByName("action"); field != nil {
+	if field := m.Descriptor().Fields().ByName("action"); field != nil && field.Enum() != nil {
 		pattern, _ := runtime.HTTPPathPattern(ctx)
 		_, verb, _ := strings.Cut(pattern, "}:")
 		m.Set(field, protoreflect.ValueOfEnum(action(field.Enum(), verb)))

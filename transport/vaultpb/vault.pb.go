@@ -1638,6 +1638,7 @@ type Key struct {
 	NextRotationAt *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=next_rotation_at,json=nextRotationAt,proto3" json:"next_rotation_at,omitempty"` // when another version becomes the primary one by itself; absent: on no date
 	PublicOnly     bool                   `protobuf:"varint,45,opt,name=public_only,json=publicOnly,proto3" json:"public_only,omitempty"`              // the private half is somebody else's: only for verifying, or for encrypting to them
 	Held           bool                   `protobuf:"varint,44,opt,name=held,proto3" json:"held,omitempty"`                                            // not used since a new epoch began, until somebody releases it (ReleaseKeys)
+	Lockdown       string                 `protobuf:"bytes,46,opt,name=lockdown,proto3" json:"lockdown,omitempty"`                                     // the reason of one that suspends it, whatever its state is; empty: there is none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1824,6 +1825,13 @@ func (x *Key) GetHeld() bool {
 		return x.Held
 	}
 	return false
+}
+
+func (x *Key) GetLockdown() string {
+	if x != nil {
+		return x.Lockdown
+	}
+	return ""
 }
 
 type KeyVersion struct {
@@ -2912,7 +2920,7 @@ func (x *Budget) GetPeriod() *durationpb.Duration {
 	return nil
 }
 
-// Approval is an operation that this many people must approve, of these groups if any are named.
+// Approval is an operation that this many people must approve, of these groups; of the custodians if none is named.
 type Approval struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operation     string                 `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
@@ -4446,7 +4454,7 @@ type DecryptRequest struct {
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Ciphertext []byte                 `protobuf:"bytes,2,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
 	Context    map[string]string      `protobuf:"bytes,3,rep,name=context,proto3" json:"context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Needed where the class accepts the risk of decrypting while suspended; and of administrators, who alone may, for a version that is compromised or past its
+	// Needed where the class accepts the risk of decrypting while suspended; and, with the right key.exception, for a version that is compromised or past its
 	// recipient period. The usage log has it, and for those two the lifecycle log, before there is an answer.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Of an rsa-*-oaep key; 0: the newest 8 versions whose state allows it, newest first. Other ciphertexts name theirs.
@@ -7619,7 +7627,9 @@ type Token struct {
 	Revoked         bool                   `protobuf:"varint,11,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	Reason          string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
 	IssuedBy        string                 `protobuf:"bytes,13,opt,name=issued_by,json=issuedBy,proto3" json:"issued_by,omitempty"`
-	IssuedWith      string                 `protobuf:"bytes,14,opt,name=issued_with,json=issuedWith,proto3" json:"issued_with,omitempty"` // serial of the administrator's certificate
+	IssuedWith      string                 `protobuf:"bytes,14,opt,name=issued_with,json=issuedWith,proto3" json:"issued_with,omitempty"`    // serial of the administrator's certificate
+	Groups          []string               `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`                              // of a session: as its provider said
+	FactorUntil     *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=factor_until,json=factorUntil,proto3" json:"factor_until,omitempty"` // of a session: how long the second factor counts that its provider saw
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -7750,6 +7760,20 @@ func (x *Token) GetIssuedWith() string {
 		return x.IssuedWith
 	}
 	return ""
+}
+
+func (x *Token) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Token) GetFactorUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FactorUntil
+	}
+	return nil
 }
 
 type Certificate struct {
@@ -7890,6 +7914,7 @@ type ForeignAuthority struct {
 	Denied        []*Denial              `protobuf:"bytes,8,rep,name=denied,proto3" json:"denied,omitempty"`                   // by DenyForeign
 	SetBy         string                 `protobuf:"bytes,9,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`        // spiffe://CLUSTER/administrator/NAME: who set the rule in force
 	SetWith       string                 `protobuf:"bytes,10,opt,name=set_with,json=setWith,proto3" json:"set_with,omitempty"` // serial of the certificate with which he did
+	Provider      *Provider              `protobuf:"bytes,11,opt,name=provider,proto3" json:"provider,omitempty"`              // its people log in, and show no certificates: then certificates are those of its server, and max_life is a session's (0: 8 hours)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7994,6 +8019,13 @@ func (x *ForeignAuthority) GetSetWith() string {
 	return ""
 }
 
+func (x *ForeignAuthority) GetProvider() *Provider {
+	if x != nil {
+		return x.Provider
+	}
+	return nil
+}
+
 // Denial is of a serial number or of an identity.
 type Denial struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8068,6 +8100,7 @@ type TrustAuthorityRequest struct {
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Authority     *ForeignAuthority      `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Returning     bool                   `protobuf:"varint,4,opt,name=returning,proto3" json:"returning,omitempty"` // it is the one that had this name before it was distrusted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8121,6 +8154,13 @@ func (x *TrustAuthorityRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *TrustAuthorityRequest) GetReturning() bool {
+	if x != nil {
+		return x.Returning
+	}
+	return false
 }
 
 type DistrustAuthorityRequest struct {
@@ -8643,6 +8683,3303 @@ func (x *SealRequest) GetReason() string {
 	return ""
 }
 
+// Grant allows or denies actions on a path. Equal rules are one grant.
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                       // the hash of the rule; the cluster sets it, like everything from made_by on
+	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`                                     // bob, administrator/ada, @GROUP, AUTHORITY/NAME or @AUTHORITY/GROUP
+	Deny          bool                   `protobuf:"varint,3,opt,name=deny,proto3" json:"deny,omitempty"`                                  // it forbids, whatever else allows
+	Actions       []string               `protobuf:"bytes,4,rep,name=actions,proto3" json:"actions,omitempty"`                             // names of actions (key.sign, or sign) and of roles
+	Path          string                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`                                   // a key with all below it, class:NAME, or * for everything
+	Factor        bool                   `protobuf:"varint,6,opt,name=factor,proto3" json:"factor,omitempty"`                              // only with a second factor; a deny: only without one
+	From          []string               `protobuf:"bytes,7,rep,name=from,proto3" json:"from,omitempty"`                                   // only from these networks, in CIDR notation
+	Hours         string                 `protobuf:"bytes,8,opt,name=hours,proto3" json:"hours,omitempty"`                                 // only then: mon-fri 08:00-18:00 Europe/Berlin
+	Context       []*Label               `protobuf:"bytes,9,rep,name=context,proto3" json:"context,omitempty"`                             // only with these pairs in the context of a cipher
+	Owner         string                 `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"`                                // whom to ask about it; empty: whoever makes it
+	ReviewAfter   *durationpb.Duration   `protobuf:"bytes,11,opt,name=review_after,json=reviewAfter,proto3" json:"review_after,omitempty"` // absent: a year
+	MadeBy        string                 `protobuf:"bytes,12,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	MadeWith      string                 `protobuf:"bytes,13,opt,name=made_with,json=madeWith,proto3" json:"made_with,omitempty"` // serial of the certificate, or id of the token
+	MadeAt        *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=made_at,json=madeAt,proto3" json:"made_at,omitempty"`
+	Reason        string                 `protobuf:"bytes,15,opt,name=reason,proto3" json:"reason,omitempty"`
+	ReviewBy      *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=review_by,json=reviewBy,proto3" json:"review_by,omitempty"` // it goes on after that date, and is overdue
+	InReview      bool                   `protobuf:"varint,17,opt,name=in_review,json=inReview,proto3" json:"in_review,omitempty"`
+	ReviewedBy    string                 `protobuf:"bytes,18,opt,name=reviewed_by,json=reviewedBy,proto3" json:"reviewed_by,omitempty"`
+	ReviewedAt    *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=reviewed_at,json=reviewedAt,proto3" json:"reviewed_at,omitempty"`
+	Orphaned      string                 `protobuf:"bytes,20,opt,name=orphaned,proto3" json:"orphaned,omitempty"` // why it is for nobody, or for no key; empty: neither
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *Grant) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Grant) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *Grant) GetDeny() bool {
+	if x != nil {
+		return x.Deny
+	}
+	return false
+}
+
+func (x *Grant) GetActions() []string {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+func (x *Grant) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Grant) GetFactor() bool {
+	if x != nil {
+		return x.Factor
+	}
+	return false
+}
+
+func (x *Grant) GetFrom() []string {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *Grant) GetHours() string {
+	if x != nil {
+		return x.Hours
+	}
+	return ""
+}
+
+func (x *Grant) GetContext() []*Label {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *Grant) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Grant) GetReviewAfter() *durationpb.Duration {
+	if x != nil {
+		return x.ReviewAfter
+	}
+	return nil
+}
+
+func (x *Grant) GetMadeBy() string {
+	if x != nil {
+		return x.MadeBy
+	}
+	return ""
+}
+
+func (x *Grant) GetMadeWith() string {
+	if x != nil {
+		return x.MadeWith
+	}
+	return ""
+}
+
+func (x *Grant) GetMadeAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MadeAt
+	}
+	return nil
+}
+
+func (x *Grant) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Grant) GetReviewBy() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReviewBy
+	}
+	return nil
+}
+
+func (x *Grant) GetInReview() bool {
+	if x != nil {
+		return x.InReview
+	}
+	return false
+}
+
+func (x *Grant) GetReviewedBy() string {
+	if x != nil {
+		return x.ReviewedBy
+	}
+	return ""
+}
+
+func (x *Grant) GetReviewedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReviewedAt
+	}
+	return nil
+}
+
+func (x *Grant) GetOrphaned() string {
+	if x != nil {
+		return x.Orphaned
+	}
+	return ""
+}
+
+type ChangeGrantsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Add           []*Grant               `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"` // ids
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeGrantsRequest) Reset() {
+	*x = ChangeGrantsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeGrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeGrantsRequest) ProtoMessage() {}
+
+func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *ChangeGrantsRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ChangeGrantsRequest) GetAdd() []*Grant {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *ChangeGrantsRequest) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *ChangeGrantsRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ListGrantsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Who           string                 `protobuf:"bytes,3,opt,name=who,proto3" json:"who,omitempty"`   // only those that name him, or a group that he is known to be in
+	Path          string                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"` // only those that contain this path, or lie within it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGrantsRequest) Reset() {
+	*x = ListGrantsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGrantsRequest) ProtoMessage() {}
+
+func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
+func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *ListGrantsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGrantsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListGrantsRequest) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *ListGrantsRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type ListGrantsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Grant               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGrantsReply) Reset() {
+	*x = ListGrantsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGrantsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGrantsReply) ProtoMessage() {}
+
+func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
+func (*ListGrantsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *ListGrantsReply) GetItems() []*Grant {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListGrantsReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListGrantsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type GrantChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	Actor         string                 `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Removed       bool                   `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"` // else it was added
+	Grant         *Grant                 `protobuf:"bytes,6,opt,name=grant,proto3" json:"grant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantChange) Reset() {
+	*x = GrantChange{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantChange) ProtoMessage() {}
+
+func (x *GrantChange) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
+func (*GrantChange) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *GrantChange) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *GrantChange) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *GrantChange) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *GrantChange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *GrantChange) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *GrantChange) GetGrant() *Grant {
+	if x != nil {
+		return x.Grant
+	}
+	return nil
+}
+
+type ListGrantChangesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*GrantChange         `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	CompleteAfter uint64                 `protobuf:"varint,4,opt,name=complete_after,json=completeAfter,proto3" json:"complete_after,omitempty"` // every change after this index is kept; older ones are in the lifecycle log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGrantChangesReply) Reset() {
+	*x = ListGrantChangesReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGrantChangesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGrantChangesReply) ProtoMessage() {}
+
+func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
+func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *ListGrantChangesReply) GetItems() []*GrantChange {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListGrantChangesReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListGrantChangesReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ListGrantChangesReply) GetCompleteAfter() uint64 {
+	if x != nil {
+		return x.CompleteAfter
+	}
+	return 0
+}
+
+type StartReviewRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Within        *durationpb.Duration   `protobuf:"bytes,3,opt,name=within,proto3" json:"within,omitempty"` // absent: 14 days
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartReviewRequest) Reset() {
+	*x = StartReviewRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartReviewRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartReviewRequest) ProtoMessage() {}
+
+func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
+func (*StartReviewRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *StartReviewRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *StartReviewRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *StartReviewRequest) GetWithin() *durationpb.Duration {
+	if x != nil {
+		return x.Within
+	}
+	return nil
+}
+
+func (x *StartReviewRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type DecideReviewRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Grants        []string               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`  // ids, at most 64
+	Revoke        bool                   `protobuf:"varint,3,opt,name=revoke,proto3" json:"revoke,omitempty"` // else they are confirmed
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	SigningKey    []byte                 `protobuf:"bytes,5,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // DER SubjectPublicKeyInfo of the caller's credential
+	Signature     []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`                     // over ReviewMessage of fsm/warrant
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideReviewRequest) Reset() {
+	*x = DecideReviewRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideReviewRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideReviewRequest) ProtoMessage() {}
+
+func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
+func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *DecideReviewRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DecideReviewRequest) GetGrants() []string {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *DecideReviewRequest) GetRevoke() bool {
+	if x != nil {
+		return x.Revoke
+	}
+	return false
+}
+
+func (x *DecideReviewRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DecideReviewRequest) GetSigningKey() []byte {
+	if x != nil {
+		return x.SigningKey
+	}
+	return nil
+}
+
+func (x *DecideReviewRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type ChangeGroupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Add           []string               `protobuf:"bytes,3,rep,name=add,proto3" json:"add,omitempty"` // WHO, or WHO=SERIAL where several certificates were issued to him
+	Remove        []string               `protobuf:"bytes,4,rep,name=remove,proto3" json:"remove,omitempty"`
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeGroupRequest) Reset() {
+	*x = ChangeGroupRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeGroupRequest) ProtoMessage() {}
+
+func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
+func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *ChangeGroupRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ChangeGroupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeGroupRequest) GetAdd() []string {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *ChangeGroupRequest) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *ChangeGroupRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ListGroupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupsRequest) Reset() {
+	*x = ListGroupsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupsRequest) ProtoMessage() {}
+
+func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
+func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+}
+
+type ListGroupsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Membership          `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupsReply) Reset() {
+	*x = ListGroupsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupsReply) ProtoMessage() {}
+
+func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
+func (*ListGroupsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *ListGroupsReply) GetItems() []*Membership {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListGroupsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type Membership struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
+	Certificate   string                 `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"` // serial of the one that approves for him, itself or as he has renewed it
+	Approves      bool                   `protobuf:"varint,4,opt,name=approves,proto3" json:"approves,omitempty"`      // it is valid, or he is a custodian
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Membership) Reset() {
+	*x = Membership{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Membership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Membership) ProtoMessage() {}
+
+func (x *Membership) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Membership.ProtoReflect.Descriptor instead.
+func (*Membership) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *Membership) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Membership) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *Membership) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *Membership) GetApproves() bool {
+	if x != nil {
+		return x.Approves
+	}
+	return false
+}
+
+type ExplainRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`      // a key, PATH/, class:NAME or *; none for what is about the cluster
+	As            string                 `protobuf:"bytes,3,opt,name=as,proto3" json:"as,omitempty"`          // empty: the caller
+	From          string                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`      // an IP address; empty: the caller's
+	At            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`          // absent: now
+	Factor        bool                   `protobuf:"varint,6,opt,name=factor,proto3" json:"factor,omitempty"` // as if a second one had been shown
+	Context       map[string]string      `protobuf:"bytes,7,rep,name=context,proto3" json:"context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainRequest) Reset() {
+	*x = ExplainRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainRequest) ProtoMessage() {}
+
+func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
+func (*ExplainRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *ExplainRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *ExplainRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ExplainRequest) GetAs() string {
+	if x != nil {
+		return x.As
+	}
+	return ""
+}
+
+func (x *ExplainRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *ExplainRequest) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *ExplainRequest) GetFactor() bool {
+	if x != nil {
+		return x.Factor
+	}
+	return false
+}
+
+func (x *ExplainRequest) GetContext() map[string]string {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+type ExplainReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Who           string                 `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
+	Allowed       bool                   `protobuf:"varint,2,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	Reasons       []string               `protobuf:"bytes,3,rep,name=reasons,proto3" json:"reasons,omitempty"` // for people, the deciding one first
+	Needs         []string               `protobuf:"bytes,4,rep,name=needs,proto3" json:"needs,omitempty"`     // beside the right: approvals, a second factor
+	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainReply) Reset() {
+	*x = ExplainReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainReply) ProtoMessage() {}
+
+func (x *ExplainReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
+func (*ExplainReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *ExplainReply) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *ExplainReply) GetAllowed() bool {
+	if x != nil {
+		return x.Allowed
+	}
+	return false
+}
+
+func (x *ExplainReply) GetReasons() []string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *ExplainReply) GetNeeds() []string {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+func (x *ExplainReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type WhoCanRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoCanRequest) Reset() {
+	*x = WhoCanRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoCanRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoCanRequest) ProtoMessage() {}
+
+func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
+func (*WhoCanRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *WhoCanRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *WhoCanRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type WhoCanReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Holder              `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoCanReply) Reset() {
+	*x = WhoCanReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoCanReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoCanReply) ProtoMessage() {}
+
+func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
+func (*WhoCanReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *WhoCanReply) GetItems() []*Holder {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *WhoCanReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// Holder is one way in which somebody has a right.
+type Holder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Who           string                 `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`         // a group where only its provider knows the people
+	May           string                 `protobuf:"bytes,2,opt,name=may,proto3" json:"may,omitempty"`         // yes, no, sometimes
+	Through       string                 `protobuf:"bytes,3,opt,name=through,proto3" json:"through,omitempty"` // a role, the label users, a grant
+	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`         // of anything but a plain yes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Holder) Reset() {
+	*x = Holder{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Holder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Holder) ProtoMessage() {}
+
+func (x *Holder) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Holder.ProtoReflect.Descriptor instead.
+func (*Holder) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *Holder) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *Holder) GetMay() string {
+	if x != nil {
+		return x.May
+	}
+	return ""
+}
+
+func (x *Holder) GetThrough() string {
+	if x != nil {
+		return x.Through
+	}
+	return ""
+}
+
+func (x *Holder) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+type ReplayUsesRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Since     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	Key       string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // empty: of every key
+	PageToken string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ReplayUsesRequest_Grants
+	//	*ReplayUsesRequest_Class
+	//	*ReplayUsesRequest_KeyClass
+	Change        isReplayUsesRequest_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayUsesRequest) Reset() {
+	*x = ReplayUsesRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayUsesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayUsesRequest) ProtoMessage() {}
+
+func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
+func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ReplayUsesRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ReplayUsesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ReplayUsesRequest) GetChange() isReplayUsesRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ReplayUsesRequest) GetGrants() *ChangeGrantsRequest {
+	if x != nil {
+		if x, ok := x.Change.(*ReplayUsesRequest_Grants); ok {
+			return x.Grants
+		}
+	}
+	return nil
+}
+
+func (x *ReplayUsesRequest) GetClass() *UpdateClassRequest {
+	if x != nil {
+		if x, ok := x.Change.(*ReplayUsesRequest_Class); ok {
+			return x.Class
+		}
+	}
+	return nil
+}
+
+func (x *ReplayUsesRequest) GetKeyClass() *SetKeyClassRequest {
+	if x != nil {
+		if x, ok := x.Change.(*ReplayUsesRequest_KeyClass); ok {
+			return x.KeyClass
+		}
+	}
+	return nil
+}
+
+type isReplayUsesRequest_Change interface {
+	isReplayUsesRequest_Change()
+}
+
+type ReplayUsesRequest_Grants struct {
+	Grants *ChangeGrantsRequest `protobuf:"bytes,4,opt,name=grants,proto3,oneof"`
+}
+
+type ReplayUsesRequest_Class struct {
+	Class *UpdateClassRequest `protobuf:"bytes,5,opt,name=class,proto3,oneof"`
+}
+
+type ReplayUsesRequest_KeyClass struct {
+	KeyClass *SetKeyClassRequest `protobuf:"bytes,6,opt,name=key_class,json=keyClass,proto3,oneof"`
+}
+
+func (*ReplayUsesRequest_Grants) isReplayUsesRequest_Change() {}
+
+func (*ReplayUsesRequest_Class) isReplayUsesRequest_Change() {}
+
+func (*ReplayUsesRequest_KeyClass) isReplayUsesRequest_Change() {}
+
+// ReplayUsesReply sums up a part of the logs: the same line may come again on the next page.
+type ReplayUsesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*UseSum              `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	UsedGrants    []string               `protobuf:"bytes,4,rep,name=used_grants,json=usedGrants,proto3" json:"used_grants,omitempty"` // ids of those through which a use went
+	Needs         []*Approval            `protobuf:"bytes,5,rep,name=needs,proto3" json:"needs,omitempty"`                             // that the change would need
+	Unanswered    []*UnansweredNode      `protobuf:"bytes,6,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayUsesReply) Reset() {
+	*x = ReplayUsesReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayUsesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayUsesReply) ProtoMessage() {}
+
+func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
+func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+}
+
+func (x *ReplayUsesReply) GetItems() []*UseSum {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ReplayUsesReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ReplayUsesReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ReplayUsesReply) GetUsedGrants() []string {
+	if x != nil {
+		return x.UsedGrants
+	}
+	return nil
+}
+
+func (x *ReplayUsesReply) GetNeeds() []*Approval {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+func (x *ReplayUsesReply) GetUnanswered() []*UnansweredNode {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+type UseSum struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Principal     string                 `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	Action        string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"` // empty with a change
+	Count         uint64                 `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
+	Last          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last,proto3" json:"last,omitempty"`
+	Refused       string                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"` // why the change would have refused it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UseSum) Reset() {
+	*x = UseSum{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UseSum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UseSum) ProtoMessage() {}
+
+func (x *UseSum) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
+func (*UseSum) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+}
+
+func (x *UseSum) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *UseSum) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *UseSum) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *UseSum) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *UseSum) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *UseSum) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *UseSum) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *UseSum) GetRefused() string {
+	if x != nil {
+		return x.Refused
+	}
+	return ""
+}
+
+type RequireApprovalRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Rule          *Approval              `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"` // a quorum of 0 removes it
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireApprovalRequest) Reset() {
+	*x = RequireApprovalRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireApprovalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireApprovalRequest) ProtoMessage() {}
+
+func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
+func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+}
+
+func (x *RequireApprovalRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RequireApprovalRequest) GetRule() *Approval {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *RequireApprovalRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ListApprovalsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListApprovalsRequest) Reset() {
+	*x = ListApprovalsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListApprovalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListApprovalsRequest) ProtoMessage() {}
+
+func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
+func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+}
+
+type ListApprovalsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*ApprovalRule        `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListApprovalsReply) Reset() {
+	*x = ListApprovalsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListApprovalsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListApprovalsReply) ProtoMessage() {}
+
+func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
+func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+}
+
+func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListApprovalsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type ApprovalRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Class         string                 `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"` // empty: the cluster demands it
+	Operation     string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
+	Quorum        uint32                 `protobuf:"varint,3,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`        // empty: the custodians
+	Approvers     uint32                 `protobuf:"varint,5,opt,name=approvers,proto3" json:"approvers,omitempty"` // how many people could approve now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApprovalRule) Reset() {
+	*x = ApprovalRule{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApprovalRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApprovalRule) ProtoMessage() {}
+
+func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
+func (*ApprovalRule) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+}
+
+func (x *ApprovalRule) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *ApprovalRule) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *ApprovalRule) GetQuorum() uint32 {
+	if x != nil {
+		return x.Quorum
+	}
+	return 0
+}
+
+func (x *ApprovalRule) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *ApprovalRule) GetApprovers() uint32 {
+	if x != nil {
+		return x.Approvers
+	}
+	return 0
+}
+
+type ListRequestsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // those that have ended, too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRequestsRequest) Reset() {
+	*x = ListRequestsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRequestsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRequestsRequest) ProtoMessage() {}
+
+func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
+func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+}
+
+func (x *ListRequestsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRequestsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListRequestsRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type ListRequestsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*ChangeRequest       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRequestsReply) Reset() {
+	*x = ListRequestsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRequestsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRequestsReply) ProtoMessage() {}
+
+func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
+func (*ListRequestsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+}
+
+func (x *ListRequestsReply) GetItems() []*ChangeRequest {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListRequestsReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListRequestsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type GetRequestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRequestRequest) Reset() {
+	*x = GetRequestRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRequestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRequestRequest) ProtoMessage() {}
+
+func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
+func (*GetRequestRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *GetRequestRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type RequestReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Request       *ChangeRequest         `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestReply) Reset() {
+	*x = RequestReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestReply) ProtoMessage() {}
+
+func (x *RequestReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
+func (*RequestReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+}
+
+func (x *RequestReply) GetRequest() *ChangeRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *RequestReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// ChangeRequest is a command that needs approval. Its hash is over requester, epoch, opened_index, expires_at, command and basis (Request of fsm/warrant), and its id is
+// the beginning of the hash. Whoever signs computes both himself, and takes the words from the command.
+type ChangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // waiting, approved, expired, executed, rejected, withdrawn, outdated
+	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Words         []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
+	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`     // it needs approval, where the command does not say
+	Requester     string                 `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
+	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	Quorums       []*Quorum              `protobuf:"bytes,8,rep,name=quorums,proto3" json:"quorums,omitempty"` // all must be reached
+	Consents      []*Consent             `protobuf:"bytes,9,rep,name=consents,proto3" json:"consents,omitempty"`
+	Repeat        bool                   `protobuf:"varint,10,opt,name=repeat,proto3" json:"repeat,omitempty"` // it is executed by giving the same command again, and not by ExecuteRequest
+	EndedBy       string                 `protobuf:"bytes,11,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
+	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	EndReason     string                 `protobuf:"bytes,13,opt,name=end_reason,json=endReason,proto3" json:"end_reason,omitempty"`
+	Epoch         uint32                 `protobuf:"varint,14,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	OpenedIndex   uint64                 `protobuf:"varint,15,opt,name=opened_index,json=openedIndex,proto3" json:"opened_index,omitempty"`
+	Command       []byte                 `protobuf:"bytes,16,opt,name=command,proto3" json:"command,omitempty"` // as the log has it
+	Basis         []byte                 `protobuf:"bytes,17,opt,name=basis,proto3" json:"basis,omitempty"`     // hash of the object and the rules when it was opened
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeRequest) Reset() {
+	*x = ChangeRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeRequest) ProtoMessage() {}
+
+func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
+func (*ChangeRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+}
+
+func (x *ChangeRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetWords() []string {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetQuorums() []*Quorum {
+	if x != nil {
+		return x.Quorums
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetConsents() []*Consent {
+	if x != nil {
+		return x.Consents
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetRepeat() bool {
+	if x != nil {
+		return x.Repeat
+	}
+	return false
+}
+
+func (x *ChangeRequest) GetEndedBy() string {
+	if x != nil {
+		return x.EndedBy
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetEndedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndedAt
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetEndReason() string {
+	if x != nil {
+		return x.EndReason
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ChangeRequest) GetOpenedIndex() uint64 {
+	if x != nil {
+		return x.OpenedIndex
+	}
+	return 0
+}
+
+func (x *ChangeRequest) GetCommand() []byte {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetBasis() []byte {
+	if x != nil {
+		return x.Basis
+	}
+	return nil
+}
+
+type Quorum struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Needs         string                 `protobuf:"bytes,1,opt,name=needs,proto3" json:"needs,omitempty"` // such as: 2 of @officers
+	Have          []string               `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty"`   // whose approval counts now
+	Can           []string               `protobuf:"bytes,3,rep,name=can,proto3" json:"can,omitempty"`     // who could still approve
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quorum) Reset() {
+	*x = Quorum{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quorum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quorum) ProtoMessage() {}
+
+func (x *Quorum) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
+func (*Quorum) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *Quorum) GetNeeds() string {
+	if x != nil {
+		return x.Needs
+	}
+	return ""
+}
+
+func (x *Quorum) GetHave() []string {
+	if x != nil {
+		return x.Have
+	}
+	return nil
+}
+
+func (x *Quorum) GetCan() []string {
+	if x != nil {
+		return x.Can
+	}
+	return nil
+}
+
+type Consent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	SigningKey    []byte                 `protobuf:"bytes,3,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
+	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Consent) Reset() {
+	*x = Consent{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Consent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Consent) ProtoMessage() {}
+
+func (x *Consent) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Consent.ProtoReflect.Descriptor instead.
+func (*Consent) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+}
+
+func (x *Consent) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Consent) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Consent) GetSigningKey() []byte {
+	if x != nil {
+		return x.SigningKey
+	}
+	return nil
+}
+
+func (x *Consent) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type DecideRequestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Approve       bool                   `protobuf:"varint,3,opt,name=approve,proto3" json:"approve,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	SigningKey    []byte                 `protobuf:"bytes,5,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // DER SubjectPublicKeyInfo of the caller's certificate, or of a custodian's key
+	Signature     []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`                     // over VerdictMessage of fsm/warrant; the requester needs none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideRequestRequest) Reset() {
+	*x = DecideRequestRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideRequestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideRequestRequest) ProtoMessage() {}
+
+func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
+func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+}
+
+func (x *DecideRequestRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DecideRequestRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DecideRequestRequest) GetApprove() bool {
+	if x != nil {
+		return x.Approve
+	}
+	return false
+}
+
+func (x *DecideRequestRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DecideRequestRequest) GetSigningKey() []byte {
+	if x != nil {
+		return x.SigningKey
+	}
+	return nil
+}
+
+func (x *DecideRequestRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type ExecuteRequestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecuteRequestRequest) Reset() {
+	*x = ExecuteRequestRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecuteRequestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecuteRequestRequest) ProtoMessage() {}
+
+func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
+func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+}
+
+func (x *ExecuteRequestRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ExecuteRequestRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// LockdownRequest names one of class, label and owner.
+type LockdownRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Class         string                 `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
+	Label         string                 `protobuf:"bytes,3,opt,name=label,proto3" json:"label,omitempty"` // name=value
+	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // as a grant names somebody
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockdownRequest) Reset() {
+	*x = LockdownRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockdownRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockdownRequest) ProtoMessage() {}
+
+func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
+func (*LockdownRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+}
+
+func (x *LockdownRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *LockdownRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *LockdownRequest) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *LockdownRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *LockdownRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ListLockdownsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLockdownsRequest) Reset() {
+	*x = ListLockdownsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLockdownsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLockdownsRequest) ProtoMessage() {}
+
+func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
+func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+}
+
+type ListLockdownsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Lockdown            `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLockdownsReply) Reset() {
+	*x = ListLockdownsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLockdownsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLockdownsReply) ProtoMessage() {}
+
+func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
+func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+}
+
+func (x *ListLockdownsReply) GetItems() []*Lockdown {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListLockdownsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type Lockdown struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          string                 `protobuf:"bytes,1,opt,name=keys,proto3" json:"keys,omitempty"` // as the flag that chose them: --class cards
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lockdown) Reset() {
+	*x = Lockdown{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lockdown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lockdown) ProtoMessage() {}
+
+func (x *Lockdown) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
+func (*Lockdown) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+}
+
+func (x *Lockdown) GetKeys() string {
+	if x != nil {
+		return x.Keys
+	}
+	return ""
+}
+
+func (x *Lockdown) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Lockdown) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Lockdown) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+// Provider is an issuer of OpenID Connect, or another one of JWTs with discovery. Claims are named by paths with slashes between.
+type Provider struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`                                    // https URL
+	Audience      string                 `protobuf:"bytes,2,opt,name=audience,proto3" json:"audience,omitempty"`                                // that tokens must name; the client id for people who log in
+	Scopes        []string               `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`                                    // that a login asks for beside openid
+	SubjectClaim  string                 `protobuf:"bytes,4,opt,name=subject_claim,json=subjectClaim,proto3" json:"subject_claim,omitempty"`    // that is never given to another person; empty: sub
+	IdentityClaim string                 `protobuf:"bytes,5,opt,name=identity_claim,json=identityClaim,proto3" json:"identity_claim,omitempty"` // by which grants and logs call him; empty: sub
+	GroupsClaim   string                 `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
+	Require       []*Label               `protobuf:"bytes,7,rep,name=require,proto3" json:"require,omitempty"`                      // claims that must have these values
+	FactorAmr     []string               `protobuf:"bytes,8,rep,name=factor_amr,json=factorAmr,proto3" json:"factor_amr,omitempty"` // a token with one of these, or of factor_acr, has shown a second factor at its auth_time; both empty: mfa
+	FactorAcr     []string               `protobuf:"bytes,9,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Provider) Reset() {
+	*x = Provider{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Provider) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Provider) ProtoMessage() {}
+
+func (x *Provider) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Provider.ProtoReflect.Descriptor instead.
+func (*Provider) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+}
+
+func (x *Provider) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Provider) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *Provider) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *Provider) GetSubjectClaim() string {
+	if x != nil {
+		return x.SubjectClaim
+	}
+	return ""
+}
+
+func (x *Provider) GetIdentityClaim() string {
+	if x != nil {
+		return x.IdentityClaim
+	}
+	return ""
+}
+
+func (x *Provider) GetGroupsClaim() string {
+	if x != nil {
+		return x.GroupsClaim
+	}
+	return ""
+}
+
+func (x *Provider) GetRequire() []*Label {
+	if x != nil {
+		return x.Require
+	}
+	return nil
+}
+
+func (x *Provider) GetFactorAmr() []string {
+	if x != nil {
+		return x.FactorAmr
+	}
+	return nil
+}
+
+func (x *Provider) GetFactorAcr() []string {
+	if x != nil {
+		return x.FactorAcr
+	}
+	return nil
+}
+
+type GetProviderRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the only one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetProviderRequest) Reset() {
+	*x = GetProviderRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetProviderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetProviderRequest) ProtoMessage() {}
+
+func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
+func (*GetProviderRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+}
+
+func (x *GetProviderRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type GetProviderReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Issuer        string                 `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	ClientId      string                 `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Scopes        []string               `protobuf:"bytes,4,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	FactorAcr     []string               `protobuf:"bytes,5,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"` // to ask for where a second factor is wanted
+	Certificates  [][]byte               `protobuf:"bytes,6,rep,name=certificates,proto3" json:"certificates,omitempty"`            // DER, by which the provider's server is known; none: the system's
+	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetProviderReply) Reset() {
+	*x = GetProviderReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetProviderReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetProviderReply) ProtoMessage() {}
+
+func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
+func (*GetProviderReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+}
+
+func (x *GetProviderReply) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetProviderReply) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *GetProviderReply) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *GetProviderReply) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *GetProviderReply) GetFactorAcr() []string {
+	if x != nil {
+		return x.FactorAcr
+	}
+	return nil
+}
+
+func (x *GetProviderReply) GetCertificates() [][]byte {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+func (x *GetProviderReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type LoginRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"` // empty: the only one
+	Jwt           string                 `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
+	SecretSha256  []byte                 `protobuf:"bytes,3,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"` // as in CreateTokenRequest; empty: the node makes the secret, and returns the token
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoginRequest) Reset() {
+	*x = LoginRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoginRequest) ProtoMessage() {}
+
+func (x *LoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
+func (*LoginRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+}
+
+func (x *LoginRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *LoginRequest) GetJwt() string {
+	if x != nil {
+		return x.Jwt
+	}
+	return ""
+}
+
+func (x *LoginRequest) GetSecretSha256() []byte {
+	if x != nil {
+		return x.SecretSha256
+	}
+	return nil
+}
+
+type LoginReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       *Token                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // only where the node has made the secret
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoginReply) Reset() {
+	*x = LoginReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoginReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoginReply) ProtoMessage() {}
+
+func (x *LoginReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
+func (*LoginReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+}
+
+func (x *LoginReply) GetSession() *Token {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *LoginReply) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *LoginReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type EnrolFactorRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnrolFactorRequest) Reset() {
+	*x = EnrolFactorRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnrolFactorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnrolFactorRequest) ProtoMessage() {}
+
+func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
+func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+}
+
+type EnrolFactorReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uri           string                 `protobuf:"bytes,1,opt,name=uri,proto3" json:"uri,omitempty"` // otpauth://totp/…, with the secret; it is shown once
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnrolFactorReply) Reset() {
+	*x = EnrolFactorReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnrolFactorReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnrolFactorReply) ProtoMessage() {}
+
+func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
+func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+}
+
+func (x *EnrolFactorReply) GetUri() string {
+	if x != nil {
+		return x.Uri
+	}
+	return ""
+}
+
+func (x *EnrolFactorReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type VerifyFactorRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyFactorRequest) Reset() {
+	*x = VerifyFactorRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyFactorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyFactorRequest) ProtoMessage() {}
+
+func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
+func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+}
+
+func (x *VerifyFactorRequest) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+type VerifyFactorReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyFactorReply) Reset() {
+	*x = VerifyFactorReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyFactorReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyFactorReply) ProtoMessage() {}
+
+func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
+func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+}
+
+func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *VerifyFactorReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type ResetFactorRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"` // empty: the caller
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetFactorRequest) Reset() {
+	*x = ResetFactorRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetFactorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetFactorRequest) ProtoMessage() {}
+
+func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
+func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+}
+
+func (x *ResetFactorRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ResetFactorRequest) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *ResetFactorRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FromLeaf      uint64                 `protobuf:"varint,1,opt,name=from_leaf,json=fromLeaf,proto3" json:"from_leaf,omitempty"`       // first leaf of the log to send
@@ -8657,7 +11994,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +12006,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +12019,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -8739,7 +12076,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8751,7 +12088,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8764,7 +12101,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -8803,7 +12140,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8815,7 +12152,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8828,7 +12165,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -8891,7 +12228,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8903,7 +12240,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8916,7 +12253,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -8961,7 +12298,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8973,7 +12310,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8986,7 +12323,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -9091,7 +12428,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9103,7 +12440,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9116,7 +12453,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -9153,7 +12490,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9165,7 +12502,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9178,7 +12515,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -9227,7 +12564,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9239,7 +12576,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9252,7 +12589,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -9289,7 +12626,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9301,7 +12638,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9314,7 +12651,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -9364,7 +12701,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9376,7 +12713,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9389,7 +12726,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ListUsesReply) GetItems() []*Use {
@@ -9430,7 +12767,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9442,7 +12779,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9455,7 +12792,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -9501,7 +12838,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9513,7 +12850,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9526,7 +12863,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Use) GetNode() string {
@@ -9677,7 +13014,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9689,7 +13026,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9702,7 +13039,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 type TreeHeadsReply struct {
@@ -9715,7 +13052,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9727,7 +13064,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9740,7 +13077,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -9770,7 +13107,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9782,7 +13119,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9795,7 +13132,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -9842,7 +13179,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9854,7 +13191,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9867,7 +13204,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -9893,7 +13230,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9905,7 +13242,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9918,7 +13255,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -9982,7 +13319,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9994,7 +13331,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10007,7 +13344,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -10051,7 +13388,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10063,7 +13400,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10076,7 +13413,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -10125,7 +13462,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10137,7 +13474,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10150,7 +13487,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -10185,7 +13522,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10197,7 +13534,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10210,7 +13547,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *Custodian) GetName() string {
@@ -10245,7 +13582,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10257,7 +13594,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10270,7 +13607,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *RosterNode) GetId() string {
@@ -10304,7 +13641,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10316,7 +13653,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10329,7 +13666,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -10361,7 +13698,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10373,7 +13710,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10386,7 +13723,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -10450,7 +13787,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10462,7 +13799,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10475,7 +13812,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -10520,7 +13857,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10532,7 +13869,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10545,7 +13882,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -10602,7 +13939,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10614,7 +13951,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10627,7 +13964,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -10670,7 +14007,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10682,7 +14019,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10695,7 +14032,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -10738,7 +14075,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10750,7 +14087,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10763,7 +14100,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -10804,7 +14141,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +14153,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +14166,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -10858,7 +14195,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10870,7 +14207,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10883,7 +14220,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -10925,7 +14262,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10937,7 +14274,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10950,7 +14287,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -10988,7 +14325,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11000,7 +14337,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11013,7 +14350,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -11069,7 +14406,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11081,7 +14418,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11094,7 +14431,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -11130,7 +14467,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11142,7 +14479,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11155,7 +14492,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -11198,7 +14535,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11210,7 +14547,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11223,7 +14560,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -11267,7 +14604,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11279,7 +14616,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11292,7 +14629,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -11342,7 +14679,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11354,7 +14691,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11367,7 +14704,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -11411,7 +14748,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11423,7 +14760,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11436,7 +14773,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -11484,7 +14821,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11496,7 +14833,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11509,7 +14846,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -11535,7 +14872,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11547,7 +14884,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11560,7 +14897,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -11580,7 +14917,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11592,7 +14929,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11605,7 +14942,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -11632,7 +14969,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11644,7 +14981,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11657,7 +14994,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -11700,7 +15037,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11712,7 +15049,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11725,7 +15062,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *Ceremony) GetId() string {
@@ -11867,7 +15204,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11879,7 +15216,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11892,7 +15229,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -11942,7 +15279,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11954,7 +15291,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11967,7 +15304,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -12012,7 +15349,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12024,7 +15361,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12037,7 +15374,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -12092,7 +15429,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12104,7 +15441,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12117,7 +15454,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -12147,7 +15484,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12159,7 +15496,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12172,7 +15509,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -12218,7 +15555,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12230,7 +15567,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12243,7 +15580,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 type GetRostersReply struct {
@@ -12261,7 +15598,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12273,7 +15610,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12286,7 +15623,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -12333,7 +15670,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12345,7 +15682,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12358,7 +15695,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -12378,7 +15715,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12390,7 +15727,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12403,7 +15740,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -12435,7 +15772,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12447,7 +15784,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12460,7 +15797,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *NodeView) GetNode() string {
@@ -12515,7 +15852,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12527,7 +15864,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12540,7 +15877,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -12568,7 +15905,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12580,7 +15917,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12593,7 +15930,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -12767,7 +16104,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xec\x06\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\x88\a\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -12795,7 +16132,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10next_rotation_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\x0enextRotationAt\x12\x1f\n" +
 	"\vpublic_only\x18- \x01(\bR\n" +
 	"publicOnly\x12\x12\n" +
-	"\x04held\x18, \x01(\bR\x04held\"\xa1\n" +
+	"\x04held\x18, \x01(\bR\x04held\x12\x1a\n" +
+	"\blockdown\x18. \x01(\tR\blockdown\"\xa1\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
@@ -13357,7 +16695,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListTokensReply\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.conclave.vault.v1.TokenR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xf3\x03\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x04\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -13376,7 +16714,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x1b\n" +
 	"\tissued_by\x18\r \x01(\tR\bissuedBy\x12\x1f\n" +
 	"\vissued_with\x18\x0e \x01(\tR\n" +
-	"issuedWith\"\xe8\x02\n" +
+	"issuedWith\x12\x16\n" +
+	"\x06groups\x18\x0f \x03(\tR\x06groups\x12=\n" +
+	"\ffactor_until\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\vfactorUntil\"\xe8\x02\n" +
 	"\vCertificate\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -13392,7 +16732,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vissued_with\x18\n" +
 	" \x01(\tR\n" +
 	"issuedWith\x12\x16\n" +
-	"\x06origin\x18\v \x01(\tR\x06origin\"\xc5\x02\n" +
+	"\x06origin\x18\v \x01(\tR\x06origin\"\xfe\x02\n" +
 	"\x10ForeignAuthority\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\fcertificates\x18\x02 \x03(\fR\fcertificates\x12\x14\n" +
@@ -13404,17 +16744,19 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06denied\x18\b \x03(\v2\x19.conclave.vault.v1.DenialR\x06denied\x12\x15\n" +
 	"\x06set_by\x18\t \x01(\tR\x05setBy\x12\x19\n" +
 	"\bset_with\x18\n" +
-	" \x01(\tR\asetWith\"\x80\x01\n" +
+	" \x01(\tR\asetWith\x127\n" +
+	"\bprovider\x18\v \x01(\v2\x1b.conclave.vault.v1.ProviderR\bprovider\"\x80\x01\n" +
 	"\x06Denial\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12*\n" +
-	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x91\x01\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xaf\x01\n" +
 	"\x15TrustAuthorityRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12A\n" +
 	"\tauthority\x18\x02 \x01(\v2#.conclave.vault.v1.ForeignAuthorityR\tauthority\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"e\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1c\n" +
+	"\treturning\x18\x04 \x01(\bR\treturning\"e\n" +
 	"\x18DistrustAuthorityRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -13452,7 +16794,282 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vSealRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x88\x05\n" +
+	"\x05Grant\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
+	"\x03who\x18\x02 \x01(\tR\x03who\x12\x12\n" +
+	"\x04deny\x18\x03 \x01(\bR\x04deny\x12\x18\n" +
+	"\aactions\x18\x04 \x03(\tR\aactions\x12\x12\n" +
+	"\x04path\x18\x05 \x01(\tR\x04path\x12\x16\n" +
+	"\x06factor\x18\x06 \x01(\bR\x06factor\x12\x12\n" +
+	"\x04from\x18\a \x03(\tR\x04from\x12\x14\n" +
+	"\x05hours\x18\b \x01(\tR\x05hours\x122\n" +
+	"\acontext\x18\t \x03(\v2\x18.conclave.vault.v1.LabelR\acontext\x12\x14\n" +
+	"\x05owner\x18\n" +
+	" \x01(\tR\x05owner\x12<\n" +
+	"\freview_after\x18\v \x01(\v2\x19.google.protobuf.DurationR\vreviewAfter\x12\x17\n" +
+	"\amade_by\x18\f \x01(\tR\x06madeBy\x12\x1b\n" +
+	"\tmade_with\x18\r \x01(\tR\bmadeWith\x123\n" +
+	"\amade_at\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x06madeAt\x12\x16\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\x127\n" +
+	"\treview_by\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\breviewBy\x12\x1b\n" +
+	"\tin_review\x18\x11 \x01(\bR\binReview\x12\x1f\n" +
+	"\vreviewed_by\x18\x12 \x01(\tR\n" +
+	"reviewedBy\x12;\n" +
+	"\vreviewed_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"reviewedAt\x12\x1a\n" +
+	"\borphaned\x18\x14 \x01(\tR\borphaned\"\x90\x01\n" +
+	"\x13ChangeGrantsRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12*\n" +
+	"\x03add\x18\x02 \x03(\v2\x18.conclave.vault.v1.GrantR\x03add\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"u\n" +
+	"\x11ListGrantsRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x10\n" +
+	"\x03who\x18\x03 \x01(\tR\x03who\x12\x12\n" +
+	"\x04path\x18\x04 \x01(\tR\x04path\"\x7f\n" +
+	"\x0fListGrantsReply\x12.\n" +
+	"\x05items\x18\x01 \x03(\v2\x18.conclave.vault.v1.GrantR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xcb\x01\n" +
+	"\vGrantChange\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05actor\x18\x03 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x18\n" +
+	"\aremoved\x18\x05 \x01(\bR\aremoved\x12.\n" +
+	"\x05grant\x18\x06 \x01(\v2\x18.conclave.vault.v1.GrantR\x05grant\"\xb2\x01\n" +
+	"\x15ListGrantChangesReply\x124\n" +
+	"\x05items\x18\x01 \x03(\v2\x1e.conclave.vault.v1.GrantChangeR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12%\n" +
+	"\x0ecomplete_after\x18\x04 \x01(\x04R\rcompleteAfter\"\x92\x01\n" +
+	"\x12StartReviewRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x121\n" +
+	"\x06within\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06within\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xbb\x01\n" +
+	"\x13DecideReviewRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06grants\x18\x02 \x03(\tR\x06grants\x12\x16\n" +
+	"\x06revoke\x18\x03 \x01(\bR\x06revoke\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vsigning_key\x18\x05 \x01(\fR\n" +
+	"signingKey\x12\x1c\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"\x89\x01\n" +
+	"\x12ChangeGroupRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03add\x18\x03 \x03(\tR\x03add\x12\x16\n" +
+	"\x06remove\x18\x04 \x03(\tR\x06remove\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\x13\n" +
+	"\x11ListGroupsRequest\"\\\n" +
+	"\x0fListGroupsReply\x123\n" +
+	"\x05items\x18\x01 \x03(\v2\x1d.conclave.vault.v1.MembershipR\x05items\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"r\n" +
+	"\n" +
+	"Membership\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
+	"\x03who\x18\x02 \x01(\tR\x03who\x12 \n" +
+	"\vcertificate\x18\x03 \x01(\tR\vcertificate\x12\x1a\n" +
+	"\bapproves\x18\x04 \x01(\bR\bapproves\"\xaa\x02\n" +
+	"\x0eExplainRequest\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x0e\n" +
+	"\x02as\x18\x03 \x01(\tR\x02as\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\tR\x04from\x12*\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
+	"\x06factor\x18\x06 \x01(\bR\x06factor\x12H\n" +
+	"\acontext\x18\a \x03(\v2..conclave.vault.v1.ExplainRequest.ContextEntryR\acontext\x1a:\n" +
+	"\fContextEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x01\n" +
+	"\fExplainReply\x12\x10\n" +
+	"\x03who\x18\x01 \x01(\tR\x03who\x12\x18\n" +
+	"\aallowed\x18\x02 \x01(\bR\aallowed\x12\x18\n" +
+	"\areasons\x18\x03 \x03(\tR\areasons\x12\x14\n" +
+	"\x05needs\x18\x04 \x03(\tR\x05needs\x12\x14\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\";\n" +
+	"\rWhoCanRequest\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\"T\n" +
+	"\vWhoCanReply\x12/\n" +
+	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.HolderR\x05items\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"X\n" +
+	"\x06Holder\x12\x10\n" +
+	"\x03who\x18\x01 \x01(\tR\x03who\x12\x10\n" +
+	"\x03may\x18\x02 \x01(\tR\x03may\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\tR\athrough\x12\x10\n" +
+	"\x03why\x18\x04 \x01(\tR\x03why\"\xc7\x02\n" +
+	"\x11ReplayUsesRequest\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12@\n" +
+	"\x06grants\x18\x04 \x01(\v2&.conclave.vault.v1.ChangeGrantsRequestH\x00R\x06grants\x12=\n" +
+	"\x05class\x18\x05 \x01(\v2%.conclave.vault.v1.UpdateClassRequestH\x00R\x05class\x12D\n" +
+	"\tkey_class\x18\x06 \x01(\v2%.conclave.vault.v1.SetKeyClassRequestH\x00R\bkeyClassB\b\n" +
+	"\x06change\"\x97\x02\n" +
+	"\x0fReplayUsesReply\x12/\n" +
+	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.UseSumR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1f\n" +
+	"\vused_grants\x18\x04 \x03(\tR\n" +
+	"usedGrants\x121\n" +
+	"\x05needs\x18\x05 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12A\n" +
+	"\n" +
+	"unanswered\x18\x06 \x03(\v2!.conclave.vault.v1.UnansweredNodeR\n" +
+	"unanswered\"\xde\x01\n" +
+	"\x06UseSum\x12\x1c\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
+	"\x06action\x18\x02 \x01(\tR\x06action\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
+	"\x05count\x18\x06 \x01(\x04R\x05count\x12.\n" +
+	"\x04last\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
+	"\arefused\x18\b \x01(\tR\arefused\"\x80\x01\n" +
+	"\x16RequireApprovalRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12/\n" +
+	"\x04rule\x18\x02 \x01(\v2\x1b.conclave.vault.v1.ApprovalR\x04rule\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x16\n" +
+	"\x14ListApprovalsRequest\"a\n" +
+	"\x12ListApprovalsReply\x125\n" +
+	"\x05items\x18\x01 \x03(\v2\x1f.conclave.vault.v1.ApprovalRuleR\x05items\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x90\x01\n" +
+	"\fApprovalRule\x12\x14\n" +
+	"\x05class\x18\x01 \x01(\tR\x05class\x12\x1c\n" +
+	"\toperation\x18\x02 \x01(\tR\toperation\x12\x16\n" +
+	"\x06quorum\x18\x03 \x01(\rR\x06quorum\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\x12\x1c\n" +
+	"\tapprovers\x18\x05 \x01(\rR\tapprovers\"c\n" +
+	"\x13ListRequestsRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x10\n" +
+	"\x03all\x18\x03 \x01(\bR\x03all\"\x89\x01\n" +
+	"\x11ListRequestsReply\x126\n" +
+	"\x05items\x18\x01 \x03(\v2 .conclave.vault.v1.ChangeRequestR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"#\n" +
+	"\x11GetRequestRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"`\n" +
+	"\fRequestReply\x12:\n" +
+	"\arequest\x18\x01 \x01(\v2 .conclave.vault.v1.ChangeRequestR\arequest\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xad\x04\n" +
+	"\rChangeRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x14\n" +
+	"\x05words\x18\x04 \x03(\tR\x05words\x12\x10\n" +
+	"\x03why\x18\x05 \x01(\tR\x03why\x12\x1c\n" +
+	"\trequester\x18\x06 \x01(\tR\trequester\x129\n" +
+	"\n" +
+	"expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x123\n" +
+	"\aquorums\x18\b \x03(\v2\x19.conclave.vault.v1.QuorumR\aquorums\x126\n" +
+	"\bconsents\x18\t \x03(\v2\x1a.conclave.vault.v1.ConsentR\bconsents\x12\x16\n" +
+	"\x06repeat\x18\n" +
+	" \x01(\bR\x06repeat\x12\x19\n" +
+	"\bended_by\x18\v \x01(\tR\aendedBy\x125\n" +
+	"\bended_at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x1d\n" +
+	"\n" +
+	"end_reason\x18\r \x01(\tR\tendReason\x12\x14\n" +
+	"\x05epoch\x18\x0e \x01(\rR\x05epoch\x12!\n" +
+	"\fopened_index\x18\x0f \x01(\x04R\vopenedIndex\x12\x18\n" +
+	"\acommand\x18\x10 \x01(\fR\acommand\x12\x14\n" +
+	"\x05basis\x18\x11 \x01(\fR\x05basis\"D\n" +
+	"\x06Quorum\x12\x14\n" +
+	"\x05needs\x18\x01 \x01(\tR\x05needs\x12\x12\n" +
+	"\x04have\x18\x02 \x03(\tR\x04have\x12\x10\n" +
+	"\x03can\x18\x03 \x03(\tR\x03can\"\x84\x01\n" +
+	"\aConsent\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1f\n" +
+	"\vsigning_key\x18\x03 \x01(\fR\n" +
+	"signingKey\x12\x1c\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"\xb6\x01\n" +
+	"\x14DecideRequestRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +
+	"\aapprove\x18\x03 \x01(\bR\aapprove\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vsigning_key\x18\x05 \x01(\fR\n" +
+	"signingKey\x12\x1c\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"F\n" +
+	"\x15ExecuteRequestRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x8a\x01\n" +
+	"\x0fLockdownRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05class\x18\x02 \x01(\tR\x05class\x12\x14\n" +
+	"\x05label\x18\x03 \x01(\tR\x05label\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\x16\n" +
+	"\x14ListLockdownsRequest\"]\n" +
+	"\x12ListLockdownsReply\x121\n" +
+	"\x05items\x18\x01 \x03(\v2\x1b.conclave.vault.v1.LockdownR\x05items\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"x\n" +
+	"\bLockdown\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\tR\x04keys\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb7\x02\n" +
+	"\bProvider\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
+	"\baudience\x18\x02 \x01(\tR\baudience\x12\x16\n" +
+	"\x06scopes\x18\x03 \x03(\tR\x06scopes\x12#\n" +
+	"\rsubject_claim\x18\x04 \x01(\tR\fsubjectClaim\x12%\n" +
+	"\x0eidentity_claim\x18\x05 \x01(\tR\ridentityClaim\x12!\n" +
+	"\fgroups_claim\x18\x06 \x01(\tR\vgroupsClaim\x122\n" +
+	"\arequire\x18\a \x03(\v2\x18.conclave.vault.v1.LabelR\arequire\x12\x1d\n" +
+	"\n" +
+	"factor_amr\x18\b \x03(\tR\tfactorAmr\x12\x1d\n" +
+	"\n" +
+	"factor_acr\x18\t \x03(\tR\tfactorAcr\"(\n" +
+	"\x12GetProviderRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xcc\x01\n" +
+	"\x10GetProviderReply\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x1b\n" +
+	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x16\n" +
+	"\x06scopes\x18\x04 \x03(\tR\x06scopes\x12\x1d\n" +
+	"\n" +
+	"factor_acr\x18\x05 \x03(\tR\tfactorAcr\x12\"\n" +
+	"\fcertificates\x18\x06 \x03(\fR\fcertificates\x12\x14\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"a\n" +
+	"\fLoginRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x10\n" +
+	"\x03jwt\x18\x02 \x01(\tR\x03jwt\x12#\n" +
+	"\rsecret_sha256\x18\x03 \x01(\fR\fsecretSha256\"l\n" +
+	"\n" +
+	"LoginReply\x122\n" +
+	"\asession\x18\x01 \x01(\v2\x18.conclave.vault.v1.TokenR\asession\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x14\n" +
+	"\x12EnrolFactorRequest\":\n" +
+	"\x10EnrolFactorReply\x12\x10\n" +
+	"\x03uri\x18\x01 \x01(\tR\x03uri\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\")\n" +
+	"\x13VerifyFactorRequest\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\"[\n" +
+	"\x11VerifyFactorReply\x120\n" +
+	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"]\n" +
+	"\x12ResetFactorRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03who\x18\x02 \x01(\tR\x03who\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xb3\x01\n" +
 	"\fWatchRequest\x12\x1b\n" +
 	"\tfrom_leaf\x18\x01 \x01(\x04R\bfromLeaf\x12\x1f\n" +
 	"\vafter_index\x18\x02 \x01(\x04R\n" +
@@ -13886,7 +17503,38 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x11RaiseFeatureLevel\x12+.conclave.vault.v1.RaiseFeatureLevelRequest\x1a).conclave.vault.v1.RaiseFeatureLevelReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/feature-level\x12X\n" +
 	"\n" +
 	"SaveBackup\x12$.conclave.vault.v1.SaveBackupRequest\x1a\".conclave.vault.v1.SaveBackupReply0\x01\x12~\n" +
-	"\fConfirmClock\x12&.conclave.vault.v1.ConfirmClockRequest\x1a$.conclave.vault.v1.ConfirmClockReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/clock:confirm2\x9e\x06\n" +
+	"\fConfirmClock\x12&.conclave.vault.v1.ConfirmClockRequest\x1a$.conclave.vault.v1.ConfirmClockReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/clock:confirm2\xa7\t\n" +
+	"\x06Access\x12u\n" +
+	"\fChangeGrants\x12&.conclave.vault.v1.ChangeGrantsRequest\x1a\".conclave.vault.v1.ListGrantsReply\"\x19\x82\xd3\xe4\x93\x02\x13:\x01*\"\x0e/api/v1/grants\x12n\n" +
+	"\n" +
+	"ListGrants\x12$.conclave.vault.v1.ListGrantsRequest\x1a\".conclave.vault.v1.ListGrantsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/grants\x12\x82\x01\n" +
+	"\x10ListGrantChanges\x12$.conclave.vault.v1.ListGrantsRequest\x1a(.conclave.vault.v1.ListGrantChangesReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/grants:history\x12{\n" +
+	"\vStartReview\x12%.conclave.vault.v1.StartReviewRequest\x1a\x1d.conclave.vault.v1.OrderReply\"&\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/api/v1/grants:start-review\x12w\n" +
+	"\fDecideReview\x12&.conclave.vault.v1.DecideReviewRequest\x1a\x1d.conclave.vault.v1.OrderReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/grants:review\x12u\n" +
+	"\vChangeGroup\x12%.conclave.vault.v1.ChangeGroupRequest\x1a\x1d.conclave.vault.v1.OrderReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*2\x15/api/v1/groups/{name}\x12n\n" +
+	"\n" +
+	"ListGroups\x12$.conclave.vault.v1.ListGroupsRequest\x1a\".conclave.vault.v1.ListGroupsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/groups\x12p\n" +
+	"\aExplain\x12!.conclave.vault.v1.ExplainRequest\x1a\x1f.conclave.vault.v1.ExplainReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/access:explain\x12j\n" +
+	"\x06WhoCan\x12 .conclave.vault.v1.WhoCanRequest\x1a\x1e.conclave.vault.v1.WhoCanReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/access:who-can\x12v\n" +
+	"\n" +
+	"ReplayUses\x12$.conclave.vault.v1.ReplayUsesRequest\x1a\".conclave.vault.v1.ReplayUsesReply\"\x1e\x82\xd3\xe4\x93\x02\x18:\x01*\"\x13/api/v1/uses:replay2\xdf\b\n" +
+	"\tApprovals\x12y\n" +
+	"\x0fRequireApproval\x12).conclave.vault.v1.RequireApprovalRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/approvals\x12z\n" +
+	"\rListApprovals\x12'.conclave.vault.v1.ListApprovalsRequest\x1a%.conclave.vault.v1.ListApprovalsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/approvals\x12v\n" +
+	"\fListRequests\x12&.conclave.vault.v1.ListRequestsRequest\x1a$.conclave.vault.v1.ListRequestsReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/requests\x12r\n" +
+	"\n" +
+	"GetRequest\x12$.conclave.vault.v1.GetRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/requests/{id}\x12\x82\x01\n" +
+	"\rDecideRequest\x12'.conclave.vault.v1.DecideRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/requests/{id}:decide\x12\x85\x01\n" +
+	"\x0eExecuteRequest\x12(.conclave.vault.v1.ExecuteRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/requests/{id}:execute\x12p\n" +
+	"\rStartLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/lockdowns\x12t\n" +
+	"\fLiftLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/lockdowns:lift\x12z\n" +
+	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xd2\x04\n" +
+	"\x06Logins\x12s\n" +
+	"\vGetProvider\x12%.conclave.vault.v1.GetProviderRequest\x1a#.conclave.vault.v1.GetProviderReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/provider\x12a\n" +
+	"\x05Login\x12\x1f.conclave.vault.v1.LoginRequest\x1a\x1d.conclave.vault.v1.LoginReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/login\x12z\n" +
+	"\vEnrolFactor\x12%.conclave.vault.v1.EnrolFactorRequest\x1a#.conclave.vault.v1.EnrolFactorReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:enrol\x12~\n" +
+	"\fVerifyFactor\x12&.conclave.vault.v1.VerifyFactorRequest\x1a$.conclave.vault.v1.VerifyFactorReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/factor:verify\x12t\n" +
+	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\x9e\x06\n" +
 	"\x03Log\x12h\n" +
 	"\n" +
 	"ListEvents\x12$.conclave.vault.v1.ListEventsRequest\x1a\x1c.conclave.vault.v1.EventList\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/events\x12v\n" +
@@ -13929,7 +17577,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 168)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 216)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                   // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                  // 1: conclave.vault.v1.NodeAction
@@ -14041,132 +17689,180 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*SaveBackupRequest)(nil),        // 107: conclave.vault.v1.SaveBackupRequest
 	(*SaveBackupReply)(nil),          // 108: conclave.vault.v1.SaveBackupReply
 	(*SealRequest)(nil),              // 109: conclave.vault.v1.SealRequest
-	(*WatchRequest)(nil),             // 110: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),               // 111: conclave.vault.v1.WatchReply
-	(*ListEventsRequest)(nil),        // 112: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                // 113: conclave.vault.v1.EventList
-	(*Event)(nil),                    // 114: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),       // 115: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),         // 116: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                   // 117: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),          // 118: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),            // 119: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),           // 120: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                      // 121: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),         // 122: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),           // 123: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                 // 124: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),     // 125: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),          // 126: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),          // 127: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),            // 128: conclave.vault.v1.ProveKeyReply
-	(*ProvenRecord)(nil),             // 129: conclave.vault.v1.ProvenRecord
-	(*Custodian)(nil),                // 130: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),               // 131: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),          // 132: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                   // 133: conclave.vault.v1.Roster
-	(*StartGenesisRequest)(nil),      // 134: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),     // 135: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),     // 136: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),  // 137: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),       // 138: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),          // 139: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),       // 140: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),         // 141: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),              // 142: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),     // 143: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),       // 144: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),        // 145: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),  // 146: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),   // 147: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),              // 148: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),       // 149: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),    // 150: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),      // 151: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),            // 152: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                 // 153: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),             // 154: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),        // 155: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                     // 156: conclave.vault.v1.Deal
-	(*SealedShare)(nil),              // 157: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),             // 158: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),        // 159: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),          // 160: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),          // 161: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),            // 162: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                 // 163: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),               // 164: conclave.vault.v1.ViewMember
-	(*Master)(nil),                   // 165: conclave.vault.v1.Master
-	nil,                              // 166: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                              // 167: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                              // 168: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                              // 169: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),    // 170: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 171: google.protobuf.Duration
+	(*Grant)(nil),                    // 110: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),      // 111: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),        // 112: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),          // 113: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),              // 114: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),    // 115: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),       // 116: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),      // 117: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),       // 118: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),        // 119: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),          // 120: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),               // 121: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),           // 122: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),             // 123: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),            // 124: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),              // 125: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                   // 126: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),        // 127: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),          // 128: conclave.vault.v1.ReplayUsesReply
+	(*UseSum)(nil),                   // 129: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),   // 130: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),     // 131: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),       // 132: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),             // 133: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),      // 134: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),        // 135: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),        // 136: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),             // 137: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),            // 138: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                   // 139: conclave.vault.v1.Quorum
+	(*Consent)(nil),                  // 140: conclave.vault.v1.Consent
+	(*DecideRequestRequest)(nil),     // 141: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),    // 142: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),          // 143: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),     // 144: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),       // 145: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                 // 146: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                 // 147: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),       // 148: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),         // 149: conclave.vault.v1.GetProviderReply
+	(*LoginRequest)(nil),             // 150: conclave.vault.v1.LoginRequest
+	(*LoginReply)(nil),               // 151: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),       // 152: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),         // 153: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),      // 154: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),        // 155: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),       // 156: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),             // 157: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),               // 158: conclave.vault.v1.WatchReply
+	(*ListEventsRequest)(nil),        // 159: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                // 160: conclave.vault.v1.EventList
+	(*Event)(nil),                    // 161: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),       // 162: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),         // 163: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                   // 164: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),          // 165: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),            // 166: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),           // 167: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                      // 168: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),         // 169: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),           // 170: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                 // 171: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),     // 172: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),          // 173: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),          // 174: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),            // 175: conclave.vault.v1.ProveKeyReply
+	(*ProvenRecord)(nil),             // 176: conclave.vault.v1.ProvenRecord
+	(*Custodian)(nil),                // 177: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),               // 178: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),          // 179: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                   // 180: conclave.vault.v1.Roster
+	(*StartGenesisRequest)(nil),      // 181: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),     // 182: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),     // 183: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),  // 184: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),       // 185: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),          // 186: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),       // 187: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),         // 188: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),              // 189: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),     // 190: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),       // 191: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),        // 192: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),  // 193: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),   // 194: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),              // 195: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),       // 196: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),    // 197: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),      // 198: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),            // 199: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                 // 200: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),             // 201: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),        // 202: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                     // 203: conclave.vault.v1.Deal
+	(*SealedShare)(nil),              // 204: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),             // 205: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),        // 206: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),          // 207: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),          // 208: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),            // 209: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                 // 210: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),               // 211: conclave.vault.v1.ViewMember
+	(*Master)(nil),                   // 212: conclave.vault.v1.Master
+	nil,                              // 213: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                              // 214: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                              // 215: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                              // 216: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                              // 217: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),    // 218: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 219: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	170, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	170, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	218, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	218, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	16,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	171, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	170, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	219, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	218, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
 	20,  // 7: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	170, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	218, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	2,   // 9: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	16,  // 10: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	16,  // 11: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	170, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	170, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	171, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	218, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	218, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	219, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 15: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	170, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	171, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	218, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	219, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	20,  // 18: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	19,  // 19: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 20: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	170, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	218, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	21,  // 22: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	43,  // 23: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	16,  // 24: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	23,  // 25: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	170, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	171, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	170, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	170, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	170, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	170, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	170, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	170, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	170, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	170, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	170, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	170, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	218, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	219, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	218, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	218, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	218, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	218, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	218, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	218, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	218, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	218, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	218, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	218, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	28,  // 38: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	170, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	170, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	170, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	170, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	171, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	218, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	218, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	218, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	218, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	219, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	22,  // 44: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	24,  // 45: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	170, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	170, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	218, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	218, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	22,  // 48: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	170, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	170, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	218, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	218, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	29,  // 51: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	170, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	171, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	171, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	171, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	218, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	219, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	219, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	219, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	31,  // 56: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	171, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	219, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	32,  // 58: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	171, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	170, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	171, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	219, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	218, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	219, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	30,  // 62: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	30,  // 63: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	30,  // 64: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -14174,243 +17870,330 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	30,  // 66: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
 	42,  // 67: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	42,  // 68: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	166, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	167, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	168, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	169, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	213, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	214, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	215, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	216, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	69,  // 73: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	170, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	170, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	218, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	218, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
 	70,  // 76: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	171, // 77: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	170, // 78: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	171, // 79: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	170, // 80: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	170, // 81: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	219, // 77: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	218, // 78: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	219, // 79: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	218, // 80: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	218, // 81: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	77,  // 82: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	170, // 83: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	218, // 83: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	79,  // 84: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	78,  // 85: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	171, // 86: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	170, // 87: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	171, // 88: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	219, // 86: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	218, // 87: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	219, // 88: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	97,  // 89: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	170, // 90: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	218, // 90: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	97,  // 91: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	171, // 92: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	171, // 93: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	219, // 92: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	219, // 93: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	96,  // 94: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	96,  // 95: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	170, // 96: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	170, // 97: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	170, // 98: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	171, // 99: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	170, // 100: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	170, // 101: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	171, // 102: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	99,  // 103: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	170, // 104: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	98,  // 105: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	98,  // 106: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 107: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	114, // 108: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	170, // 109: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	170, // 110: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	114, // 111: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	170, // 112: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	117, // 113: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	170, // 114: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	121, // 115: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	120, // 116: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	170, // 117: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	124, // 118: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	126, // 119: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	129, // 120: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	130, // 121: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	131, // 122: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	132, // 123: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	130, // 124: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	171, // 125: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	139, // 126: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	142, // 127: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	153, // 128: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	133, // 129: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	171, // 130: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	97,  // 131: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	132, // 132: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	153, // 133: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	153, // 134: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	170, // 135: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	170, // 136: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	170, // 137: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	133, // 138: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	154, // 139: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	155, // 140: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	156, // 141: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	158, // 142: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	148, // 143: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	170, // 144: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	157, // 145: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	170, // 146: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	133, // 147: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	165, // 148: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	131, // 149: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	163, // 150: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	164, // 151: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	131, // 152: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	3,   // 153: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 154: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	10,  // 155: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 156: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 157: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	17,  // 158: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	44,  // 159: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	25,  // 160: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	26,  // 161: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	14,  // 162: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	15,  // 163: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 164: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 165: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 166: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	33,  // 167: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	34,  // 168: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	36,  // 169: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	38,  // 170: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	39,  // 171: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	40,  // 172: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	46,  // 173: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	48,  // 174: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	50,  // 175: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	52,  // 176: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	53,  // 177: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	55,  // 178: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	59,  // 179: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	57,  // 180: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	61,  // 181: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	63,  // 182: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	65,  // 183: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 184: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	75,  // 185: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	80,  // 186: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	82,  // 187: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	87,  // 188: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	88,  // 189: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	90,  // 190: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	91,  // 191: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	92,  // 192: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	94,  // 193: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	100, // 194: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	101, // 195: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	102, // 196: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	103, // 197: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	84,  // 198: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	85,  // 199: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	109, // 200: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	105, // 201: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	71,  // 202: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	107, // 203: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	73,  // 204: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	112, // 205: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	115, // 206: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	122, // 207: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	125, // 208: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	127, // 209: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	110, // 210: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	118, // 211: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	134, // 212: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	135, // 213: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	136, // 214: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	137, // 215: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	138, // 216: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	140, // 217: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	143, // 218: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	144, // 219: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	145, // 220: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	146, // 221: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	147, // 222: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	149, // 223: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	150, // 224: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	159, // 225: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	161, // 226: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	18,  // 227: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 228: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 229: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	113, // 230: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	18,  // 231: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 232: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 233: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	18,  // 234: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	27,  // 235: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	18,  // 236: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 237: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 238: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	18,  // 239: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 240: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 241: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	35,  // 242: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	37,  // 243: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	35,  // 244: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	27,  // 245: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	41,  // 246: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	47,  // 247: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	49,  // 248: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	51,  // 249: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	49,  // 250: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	54,  // 251: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	56,  // 252: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	60,  // 253: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	58,  // 254: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	62,  // 255: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	64,  // 256: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	66,  // 257: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 258: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	76,  // 259: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	81,  // 260: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	83,  // 261: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	27,  // 262: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	89,  // 263: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	93,  // 264: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 265: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 266: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	95,  // 267: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	27,  // 268: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 269: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 270: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	104, // 271: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	86,  // 272: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	86,  // 273: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	27,  // 274: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	106, // 275: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	72,  // 276: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	108, // 277: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	74,  // 278: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	113, // 279: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	116, // 280: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	123, // 281: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	126, // 282: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	128, // 283: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	111, // 284: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	119, // 285: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	152, // 286: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 287: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 288: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 289: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 290: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	141, // 291: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	152, // 292: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 293: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 294: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 295: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 296: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	152, // 297: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	151, // 298: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	160, // 299: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	162, // 300: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	227, // [227:301] is the sub-list for method output_type
-	153, // [153:227] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	218, // 96: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	218, // 97: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	218, // 98: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	219, // 99: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	218, // 100: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	218, // 101: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	218, // 102: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	219, // 103: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	99,  // 104: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	147, // 105: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	218, // 106: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	98,  // 107: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	98,  // 108: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 109: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 110: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	219, // 111: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	218, // 112: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	218, // 113: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	218, // 114: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	110, // 115: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	110, // 116: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	218, // 117: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	110, // 118: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	114, // 119: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	219, // 120: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	121, // 121: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	218, // 122: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	217, // 123: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	126, // 124: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	218, // 125: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	111, // 126: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	38,  // 127: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	15,  // 128: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	129, // 129: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	32,  // 130: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	167, // 131: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	218, // 132: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	32,  // 133: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	133, // 134: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	138, // 135: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	138, // 136: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	218, // 137: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	139, // 138: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	140, // 139: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	218, // 140: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	218, // 141: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	146, // 142: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	218, // 143: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 144: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	96,  // 145: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	218, // 146: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	161, // 147: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	218, // 148: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	218, // 149: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	161, // 150: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	218, // 151: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	164, // 152: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	218, // 153: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	168, // 154: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	167, // 155: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	218, // 156: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	171, // 157: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	173, // 158: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	176, // 159: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	177, // 160: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	178, // 161: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	179, // 162: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	177, // 163: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	219, // 164: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	186, // 165: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	189, // 166: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	200, // 167: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	180, // 168: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	219, // 169: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	97,  // 170: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	179, // 171: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	200, // 172: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	200, // 173: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	218, // 174: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	218, // 175: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	218, // 176: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	180, // 177: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	201, // 178: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	202, // 179: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	203, // 180: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	205, // 181: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	195, // 182: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	218, // 183: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	204, // 184: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	218, // 185: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	180, // 186: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	212, // 187: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	178, // 188: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	210, // 189: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	211, // 190: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	178, // 191: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	3,   // 192: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 193: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	10,  // 194: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 195: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 196: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	17,  // 197: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	44,  // 198: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	25,  // 199: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	26,  // 200: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	14,  // 201: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	15,  // 202: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 203: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 204: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 205: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	33,  // 206: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	34,  // 207: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	36,  // 208: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	38,  // 209: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	39,  // 210: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	40,  // 211: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	46,  // 212: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	48,  // 213: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	50,  // 214: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	52,  // 215: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	53,  // 216: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	55,  // 217: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	59,  // 218: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	57,  // 219: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	61,  // 220: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	63,  // 221: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	65,  // 222: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 223: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	75,  // 224: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	80,  // 225: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	82,  // 226: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	87,  // 227: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	88,  // 228: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	90,  // 229: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	91,  // 230: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	92,  // 231: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	94,  // 232: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	100, // 233: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	101, // 234: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	102, // 235: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	103, // 236: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	84,  // 237: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	85,  // 238: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	109, // 239: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	105, // 240: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	71,  // 241: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	107, // 242: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	73,  // 243: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	111, // 244: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	112, // 245: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	112, // 246: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	116, // 247: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	117, // 248: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	118, // 249: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	119, // 250: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	122, // 251: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	124, // 252: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	127, // 253: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	130, // 254: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	131, // 255: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	134, // 256: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	136, // 257: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	141, // 258: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	142, // 259: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	143, // 260: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	143, // 261: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	144, // 262: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	148, // 263: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	150, // 264: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	152, // 265: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	154, // 266: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	156, // 267: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	159, // 268: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	162, // 269: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	169, // 270: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	172, // 271: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	174, // 272: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	157, // 273: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	165, // 274: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	181, // 275: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	182, // 276: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	183, // 277: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	184, // 278: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	185, // 279: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	187, // 280: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	190, // 281: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	191, // 282: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	192, // 283: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	193, // 284: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	194, // 285: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	196, // 286: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	197, // 287: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	206, // 288: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	208, // 289: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	18,  // 290: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 291: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 292: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	160, // 293: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	18,  // 294: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 295: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 296: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	18,  // 297: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	27,  // 298: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	18,  // 299: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 300: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 301: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	18,  // 302: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 303: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 304: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	35,  // 305: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	37,  // 306: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	35,  // 307: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	27,  // 308: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	41,  // 309: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	47,  // 310: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	49,  // 311: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	51,  // 312: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	49,  // 313: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	54,  // 314: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	56,  // 315: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	60,  // 316: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	58,  // 317: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	62,  // 318: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	64,  // 319: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	66,  // 320: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 321: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	76,  // 322: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	81,  // 323: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	83,  // 324: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	27,  // 325: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	89,  // 326: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	93,  // 327: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 328: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 329: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	95,  // 330: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	27,  // 331: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 332: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 333: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	104, // 334: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	86,  // 335: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	86,  // 336: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	27,  // 337: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	106, // 338: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	72,  // 339: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	108, // 340: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	74,  // 341: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	113, // 342: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	113, // 343: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	115, // 344: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	27,  // 345: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 346: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 347: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	120, // 348: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	123, // 349: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	125, // 350: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	128, // 351: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	27,  // 352: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	132, // 353: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	135, // 354: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	137, // 355: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 356: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 357: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	27,  // 358: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	27,  // 359: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	145, // 360: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	149, // 361: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	151, // 362: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	153, // 363: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	155, // 364: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	27,  // 365: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	160, // 366: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	163, // 367: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	170, // 368: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	173, // 369: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	175, // 370: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	158, // 371: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	166, // 372: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	199, // 373: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 374: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 375: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 376: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 377: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	188, // 378: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	199, // 379: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 380: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 381: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 382: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 383: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	199, // 384: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	198, // 385: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	207, // 386: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	209, // 387: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	290, // [290:388] is the sub-list for method output_type
+	192, // [192:290] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	192, // [192:192] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -14423,15 +18206,20 @@ func file_transport_vaultpb_vault_proto_init() {
 	file_transport_vaultpb_vault_proto_msgTypes[48].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[51].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[85].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[125].OneofWrappers = []any{
+		(*ReplayUsesRequest_Grants)(nil),
+		(*ReplayUsesRequest_Class)(nil),
+		(*ReplayUsesRequest_KeyClass)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   168,
+			NumMessages:   216,
 			NumExtensions: 0,
-			NumServices:   6,
+			NumServices:   9,
 		},
 		GoTypes:           file_transport_vaultpb_vault_proto_goTypes,
 		DependencyIndexes: file_transport_vaultpb_vault_proto_depIdxs,

@@ -2402,6 +2402,1172 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Access_ChangeGrants_FullMethodName     = "/conclave.vault.v1.Access/ChangeGrants"
+	Access_ListGrants_FullMethodName       = "/conclave.vault.v1.Access/ListGrants"
+	Access_ListGrantChanges_FullMethodName = "/conclave.vault.v1.Access/ListGrantChanges"
+	Access_StartReview_FullMethodName      = "/conclave.vault.v1.Access/StartReview"
+	Access_DecideReview_FullMethodName     = "/conclave.vault.v1.Access/DecideReview"
+	Access_ChangeGroup_FullMethodName      = "/conclave.vault.v1.Access/ChangeGroup"
+	Access_ListGroups_FullMethodName       = "/conclave.vault.v1.Access/ListGroups"
+	Access_Explain_FullMethodName          = "/conclave.vault.v1.Access/Explain"
+	Access_WhoCan_FullMethodName           = "/conclave.vault.v1.Access/WhoCan"
+	Access_ReplayUses_FullMethodName       = "/conclave.vault.v1.Access/ReplayUses"
+)
+
+// AccessClient is the client API for Access service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Access is who may do what: grants and groups, and questions about them.
+type AccessClient interface {
+	// ChangeGrants removes grants and adds others, all or none. What narrows is in force on every node when the call returns.
+	ChangeGrants(ctx context.Context, in *ChangeGrantsRequest, opts ...grpc.CallOption) (*ListGrantsReply, error)
+	// ListGrants lists by id the caller's own grants, and those of the paths that he oversees.
+	ListGrants(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantsReply, error)
+	// ListGrantChanges lists the last 10,000 additions and removals, the oldest first.
+	ListGrantChanges(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantChangesReply, error)
+	// StartReview puts every grant within a path up for review.
+	StartReview(ctx context.Context, in *StartReviewRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// DecideReview confirms grants or revokes them. The Go client adds the reviewer's signature.
+	DecideReview(ctx context.Context, in *DecideReviewRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// ChangeGroup adds members to a group of the cluster, and removes others.
+	ChangeGroup(ctx context.Context, in *ChangeGroupRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// ListGroups lists the members of all groups.
+	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsReply, error)
+	// Explain says whether somebody may do something, and why. It changes nothing.
+	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
+	// WhoCan lists everybody whom a role, a label or a grant gives an action on a path.
+	WhoCan(ctx context.Context, in *WhoCanRequest, opts ...grpc.CallOption) (*WhoCanReply, error)
+	// ReplayUses sums up the usage logs. With a change, which is not made, it has only the uses that the change would have refused.
+	ReplayUses(ctx context.Context, in *ReplayUsesRequest, opts ...grpc.CallOption) (*ReplayUsesReply, error)
+}
+
+type accessClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewAccessClient(cc grpc.ClientConnInterface) AccessClient {
+	return &accessClient{cc}
+}
+
+func (c *accessClient) ChangeGrants(ctx context.Context, in *ChangeGrantsRequest, opts ...grpc.CallOption) (*ListGrantsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGrantsReply)
+	err := c.cc.Invoke(ctx, Access_ChangeGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ListGrants(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGrantsReply)
+	err := c.cc.Invoke(ctx, Access_ListGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ListGrantChanges(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantChangesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGrantChangesReply)
+	err := c.cc.Invoke(ctx, Access_ListGrantChanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) StartReview(ctx context.Context, in *StartReviewRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Access_StartReview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) DecideReview(ctx context.Context, in *DecideReviewRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Access_DecideReview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ChangeGroup(ctx context.Context, in *ChangeGroupRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Access_ChangeGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGroupsReply)
+	err := c.cc.Invoke(ctx, Access_ListGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainReply)
+	err := c.cc.Invoke(ctx, Access_Explain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) WhoCan(ctx context.Context, in *WhoCanRequest, opts ...grpc.CallOption) (*WhoCanReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WhoCanReply)
+	err := c.cc.Invoke(ctx, Access_WhoCan_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ReplayUses(ctx context.Context, in *ReplayUsesRequest, opts ...grpc.CallOption) (*ReplayUsesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReplayUsesReply)
+	err := c.cc.Invoke(ctx, Access_ReplayUses_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// AccessServer is the server API for Access service.
+// All implementations must embed UnimplementedAccessServer
+// for forward compatibility.
+//
+// Access is who may do what: grants and groups, and questions about them.
+type AccessServer interface {
+	// ChangeGrants removes grants and adds others, all or none. What narrows is in force on every node when the call returns.
+	ChangeGrants(context.Context, *ChangeGrantsRequest) (*ListGrantsReply, error)
+	// ListGrants lists by id the caller's own grants, and those of the paths that he oversees.
+	ListGrants(context.Context, *ListGrantsRequest) (*ListGrantsReply, error)
+	// ListGrantChanges lists the last 10,000 additions and removals, the oldest first.
+	ListGrantChanges(context.Context, *ListGrantsRequest) (*ListGrantChangesReply, error)
+	// StartReview puts every grant within a path up for review.
+	StartReview(context.Context, *StartReviewRequest) (*OrderReply, error)
+	// DecideReview confirms grants or revokes them. The Go client adds the reviewer's signature.
+	DecideReview(context.Context, *DecideReviewRequest) (*OrderReply, error)
+	// ChangeGroup adds members to a group of the cluster, and removes others.
+	ChangeGroup(context.Context, *ChangeGroupRequest) (*OrderReply, error)
+	// ListGroups lists the members of all groups.
+	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsReply, error)
+	// Explain says whether somebody may do something, and why. It changes nothing.
+	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
+	// WhoCan lists everybody whom a role, a label or a grant gives an action on a path.
+	WhoCan(context.Context, *WhoCanRequest) (*WhoCanReply, error)
+	// ReplayUses sums up the usage logs. With a change, which is not made, it has only the uses that the change would have refused.
+	ReplayUses(context.Context, *ReplayUsesRequest) (*ReplayUsesReply, error)
+	mustEmbedUnimplementedAccessServer()
+}
+
+// UnimplementedAccessServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedAccessServer struct{}
+
+func (UnimplementedAccessServer) ChangeGrants(context.Context, *ChangeGrantsRequest) (*ListGrantsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeGrants not implemented")
+}
+func (UnimplementedAccessServer) ListGrants(context.Context, *ListGrantsRequest) (*ListGrantsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGrants not implemented")
+}
+func (UnimplementedAccessServer) ListGrantChanges(context.Context, *ListGrantsRequest) (*ListGrantChangesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGrantChanges not implemented")
+}
+func (UnimplementedAccessServer) StartReview(context.Context, *StartReviewRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartReview not implemented")
+}
+func (UnimplementedAccessServer) DecideReview(context.Context, *DecideReviewRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecideReview not implemented")
+}
+func (UnimplementedAccessServer) ChangeGroup(context.Context, *ChangeGroupRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeGroup not implemented")
+}
+func (UnimplementedAccessServer) ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGroups not implemented")
+}
+func (UnimplementedAccessServer) Explain(context.Context, *ExplainRequest) (*ExplainReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Explain not implemented")
+}
+func (UnimplementedAccessServer) WhoCan(context.Context, *WhoCanRequest) (*WhoCanReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method WhoCan not implemented")
+}
+func (UnimplementedAccessServer) ReplayUses(context.Context, *ReplayUsesRequest) (*ReplayUsesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReplayUses not implemented")
+}
+func (UnimplementedAccessServer) mustEmbedUnimplementedAccessServer() {}
+func (UnimplementedAccessServer) testEmbeddedByValue()                {}
+
+// UnsafeAccessServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to AccessServer will
+// result in compilation errors.
+type UnsafeAccessServer interface {
+	mustEmbedUnimplementedAccessServer()
+}
+
+func RegisterAccessServer(s grpc.ServiceRegistrar, srv AccessServer) {
+	// If the following call panics, it indicates UnimplementedAccessServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Access_ServiceDesc, srv)
+}
+
+func _Access_ChangeGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ChangeGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ChangeGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ChangeGrants(ctx, req.(*ChangeGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ListGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ListGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ListGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ListGrants(ctx, req.(*ListGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ListGrantChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ListGrantChanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ListGrantChanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ListGrantChanges(ctx, req.(*ListGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_StartReview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartReviewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).StartReview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_StartReview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).StartReview(ctx, req.(*StartReviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_DecideReview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecideReviewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).DecideReview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_DecideReview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).DecideReview(ctx, req.(*DecideReviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ChangeGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ChangeGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ChangeGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ChangeGroup(ctx, req.(*ChangeGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ListGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ListGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ListGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ListGroups(ctx, req.(*ListGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_Explain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).Explain(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_Explain_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).Explain(ctx, req.(*ExplainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_WhoCan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WhoCanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).WhoCan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_WhoCan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).WhoCan(ctx, req.(*WhoCanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ReplayUses_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReplayUsesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ReplayUses(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ReplayUses_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ReplayUses(ctx, req.(*ReplayUsesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Access_ServiceDesc is the grpc.ServiceDesc for Access service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Access_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.vault.v1.Access",
+	HandlerType: (*AccessServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ChangeGrants",
+			Handler:    _Access_ChangeGrants_Handler,
+		},
+		{
+			MethodName: "ListGrants",
+			Handler:    _Access_ListGrants_Handler,
+		},
+		{
+			MethodName: "ListGrantChanges",
+			Handler:    _Access_ListGrantChanges_Handler,
+		},
+		{
+			MethodName: "StartReview",
+			Handler:    _Access_StartReview_Handler,
+		},
+		{
+			MethodName: "DecideReview",
+			Handler:    _Access_DecideReview_Handler,
+		},
+		{
+			MethodName: "ChangeGroup",
+			Handler:    _Access_ChangeGroup_Handler,
+		},
+		{
+			MethodName: "ListGroups",
+			Handler:    _Access_ListGroups_Handler,
+		},
+		{
+			MethodName: "Explain",
+			Handler:    _Access_Explain_Handler,
+		},
+		{
+			MethodName: "WhoCan",
+			Handler:    _Access_WhoCan_Handler,
+		},
+		{
+			MethodName: "ReplayUses",
+			Handler:    _Access_ReplayUses_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "transport/vaultpb/vault.proto",
+}
+
+const (
+	Approvals_RequireApproval_FullMethodName = "/conclave.vault.v1.Approvals/RequireApproval"
+	Approvals_ListApprovals_FullMethodName   = "/conclave.vault.v1.Approvals/ListApprovals"
+	Approvals_ListRequests_FullMethodName    = "/conclave.vault.v1.Approvals/ListRequests"
+	Approvals_GetRequest_FullMethodName      = "/conclave.vault.v1.Approvals/GetRequest"
+	Approvals_DecideRequest_FullMethodName   = "/conclave.vault.v1.Approvals/DecideRequest"
+	Approvals_ExecuteRequest_FullMethodName  = "/conclave.vault.v1.Approvals/ExecuteRequest"
+	Approvals_StartLockdown_FullMethodName   = "/conclave.vault.v1.Approvals/StartLockdown"
+	Approvals_LiftLockdown_FullMethodName    = "/conclave.vault.v1.Approvals/LiftLockdown"
+	Approvals_ListLockdowns_FullMethodName   = "/conclave.vault.v1.Approvals/ListLockdowns"
+)
+
+// ApprovalsClient is the client API for Approvals service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Approvals is the second person. A call that needs one fails with the reason NEEDS_APPROVAL, and the metadata `request` names the request that it has opened.
+// When that is approved, the same call by the same identity is executed, once.
+type ApprovalsClient interface {
+	// RequireApproval sets what the whole cluster demands for an operation. Lowering a rule needs the approval that the rule demands.
+	RequireApproval(ctx context.Context, in *RequireApprovalRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// ListApprovals lists what the cluster and its classes demand.
+	ListApprovals(ctx context.Context, in *ListApprovalsRequest, opts ...grpc.CallOption) (*ListApprovalsReply, error)
+	// ListRequests lists the requests that the caller has made or can approve; all, for whoever reads the lifecycle log.
+	ListRequests(ctx context.Context, in *ListRequestsRequest, opts ...grpc.CallOption) (*ListRequestsReply, error)
+	// GetRequest shows one, with its command in words.
+	GetRequest(ctx context.Context, in *GetRequestRequest, opts ...grpc.CallOption) (*RequestReply, error)
+	// DecideRequest approves a request or rejects it; its requester withdraws it so. Client.Decide of the Go client makes the signature.
+	DecideRequest(ctx context.Context, in *DecideRequestRequest, opts ...grpc.CallOption) (*RequestReply, error)
+	// ExecuteRequest executes an approved request for its requester, unless it is one whose call he has to repeat.
+	ExecuteRequest(ctx context.Context, in *ExecuteRequestRequest, opts ...grpc.CallOption) (*RequestReply, error)
+	// StartLockdown suspends all keys of a class, a label or an owner, later ones too. No node uses one when the call returns.
+	StartLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// LiftLockdown ends that, and always needs approval.
+	LiftLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// ListLockdowns lists those in force.
+	ListLockdowns(ctx context.Context, in *ListLockdownsRequest, opts ...grpc.CallOption) (*ListLockdownsReply, error)
+}
+
+type approvalsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewApprovalsClient(cc grpc.ClientConnInterface) ApprovalsClient {
+	return &approvalsClient{cc}
+}
+
+func (c *approvalsClient) RequireApproval(ctx context.Context, in *RequireApprovalRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_RequireApproval_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) ListApprovals(ctx context.Context, in *ListApprovalsRequest, opts ...grpc.CallOption) (*ListApprovalsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListApprovalsReply)
+	err := c.cc.Invoke(ctx, Approvals_ListApprovals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) ListRequests(ctx context.Context, in *ListRequestsRequest, opts ...grpc.CallOption) (*ListRequestsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRequestsReply)
+	err := c.cc.Invoke(ctx, Approvals_ListRequests_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) GetRequest(ctx context.Context, in *GetRequestRequest, opts ...grpc.CallOption) (*RequestReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequestReply)
+	err := c.cc.Invoke(ctx, Approvals_GetRequest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) DecideRequest(ctx context.Context, in *DecideRequestRequest, opts ...grpc.CallOption) (*RequestReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequestReply)
+	err := c.cc.Invoke(ctx, Approvals_DecideRequest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) ExecuteRequest(ctx context.Context, in *ExecuteRequestRequest, opts ...grpc.CallOption) (*RequestReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequestReply)
+	err := c.cc.Invoke(ctx, Approvals_ExecuteRequest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) StartLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_StartLockdown_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) LiftLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_LiftLockdown_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) ListLockdowns(ctx context.Context, in *ListLockdownsRequest, opts ...grpc.CallOption) (*ListLockdownsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLockdownsReply)
+	err := c.cc.Invoke(ctx, Approvals_ListLockdowns_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// ApprovalsServer is the server API for Approvals service.
+// All implementations must embed UnimplementedApprovalsServer
+// for forward compatibility.
+//
+// Approvals is the second person. A call that needs one fails with the reason NEEDS_APPROVAL, and the metadata `request` names the request that it has opened.
+// When that is approved, the same call by the same identity is executed, once.
+type ApprovalsServer interface {
+	// RequireApproval sets what the whole cluster demands for an operation. Lowering a rule needs the approval that the rule demands.
+	RequireApproval(context.Context, *RequireApprovalRequest) (*OrderReply, error)
+	// ListApprovals lists what the cluster and its classes demand.
+	ListApprovals(context.Context, *ListApprovalsRequest) (*ListApprovalsReply, error)
+	// ListRequests lists the requests that the caller has made or can approve; all, for whoever reads the lifecycle log.
+	ListRequests(context.Context, *ListRequestsRequest) (*ListRequestsReply, error)
+	// GetRequest shows one, with its command in words.
+	GetRequest(context.Context, *GetRequestRequest) (*RequestReply, error)
+	// DecideRequest approves a request or rejects it; its requester withdraws it so. Client.Decide of the Go client makes the signature.
+	DecideRequest(context.Context, *DecideRequestRequest) (*RequestReply, error)
+	// ExecuteRequest executes an approved request for its requester, unless it is one whose call he has to repeat.
+	ExecuteRequest(context.Context, *ExecuteRequestRequest) (*RequestReply, error)
+	// StartLockdown suspends all keys of a class, a label or an owner, later ones too. No node uses one when the call returns.
+	StartLockdown(context.Context, *LockdownRequest) (*OrderReply, error)
+	// LiftLockdown ends that, and always needs approval.
+	LiftLockdown(context.Context, *LockdownRequest) (*OrderReply, error)
+	// ListLockdowns lists those in force.
+	ListLockdowns(context.Context, *ListLockdownsRequest) (*ListLockdownsReply, error)
+	mustEmbedUnimplementedApprovalsServer()
+}
+
+// UnimplementedApprovalsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedApprovalsServer struct{}
+
+func (UnimplementedApprovalsServer) RequireApproval(context.Context, *RequireApprovalRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequireApproval not implemented")
+}
+func (UnimplementedApprovalsServer) ListApprovals(context.Context, *ListApprovalsRequest) (*ListApprovalsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListApprovals not implemented")
+}
+func (UnimplementedApprovalsServer) ListRequests(context.Context, *ListRequestsRequest) (*ListRequestsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRequests not implemented")
+}
+func (UnimplementedApprovalsServer) GetRequest(context.Context, *GetRequestRequest) (*RequestReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRequest not implemented")
+}
+func (UnimplementedApprovalsServer) DecideRequest(context.Context, *DecideRequestRequest) (*RequestReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecideRequest not implemented")
+}
+func (UnimplementedApprovalsServer) ExecuteRequest(context.Context, *ExecuteRequestRequest) (*RequestReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExecuteRequest not implemented")
+}
+func (UnimplementedApprovalsServer) StartLockdown(context.Context, *LockdownRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartLockdown not implemented")
+}
+func (UnimplementedApprovalsServer) LiftLockdown(context.Context, *LockdownRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method LiftLockdown not implemented")
+}
+func (UnimplementedApprovalsServer) ListLockdowns(context.Context, *ListLockdownsRequest) (*ListLockdownsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLockdowns not implemented")
+}
+func (UnimplementedApprovalsServer) mustEmbedUnimplementedApprovalsServer() {}
+func (UnimplementedApprovalsServer) testEmbeddedByValue()                   {}
+
+// UnsafeApprovalsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ApprovalsServer will
+// result in compilation errors.
+type UnsafeApprovalsServer interface {
+	mustEmbedUnimplementedApprovalsServer()
+}
+
+func RegisterApprovalsServer(s grpc.ServiceRegistrar, srv ApprovalsServer) {
+	// If the following call panics, it indicates UnimplementedApprovalsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Approvals_ServiceDesc, srv)
+}
+
+func _Approvals_RequireApproval_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequireApprovalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).RequireApproval(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_RequireApproval_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).RequireApproval(ctx, req.(*RequireApprovalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_ListApprovals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListApprovalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).ListApprovals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_ListApprovals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).ListApprovals(ctx, req.(*ListApprovalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_ListRequests_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRequestsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).ListRequests(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_ListRequests_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).ListRequests(ctx, req.(*ListRequestsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_GetRequest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRequestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).GetRequest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_GetRequest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).GetRequest(ctx, req.(*GetRequestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_DecideRequest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecideRequestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).DecideRequest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_DecideRequest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).DecideRequest(ctx, req.(*DecideRequestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_ExecuteRequest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExecuteRequestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).ExecuteRequest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_ExecuteRequest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).ExecuteRequest(ctx, req.(*ExecuteRequestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_StartLockdown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LockdownRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).StartLockdown(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_StartLockdown_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).StartLockdown(ctx, req.(*LockdownRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_LiftLockdown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LockdownRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).LiftLockdown(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_LiftLockdown_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).LiftLockdown(ctx, req.(*LockdownRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_ListLockdowns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLockdownsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).ListLockdowns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_ListLockdowns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).ListLockdowns(ctx, req.(*ListLockdownsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Approvals_ServiceDesc is the grpc.ServiceDesc for Approvals service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Approvals_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.vault.v1.Approvals",
+	HandlerType: (*ApprovalsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "RequireApproval",
+			Handler:    _Approvals_RequireApproval_Handler,
+		},
+		{
+			MethodName: "ListApprovals",
+			Handler:    _Approvals_ListApprovals_Handler,
+		},
+		{
+			MethodName: "ListRequests",
+			Handler:    _Approvals_ListRequests_Handler,
+		},
+		{
+			MethodName: "GetRequest",
+			Handler:    _Approvals_GetRequest_Handler,
+		},
+		{
+			MethodName: "DecideRequest",
+			Handler:    _Approvals_DecideRequest_Handler,
+		},
+		{
+			MethodName: "ExecuteRequest",
+			Handler:    _Approvals_ExecuteRequest_Handler,
+		},
+		{
+			MethodName: "StartLockdown",
+			Handler:    _Approvals_StartLockdown_Handler,
+		},
+		{
+			MethodName: "LiftLockdown",
+			Handler:    _Approvals_LiftLockdown_Handler,
+		},
+		{
+			MethodName: "ListLockdowns",
+			Handler:    _Approvals_ListLockdowns_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "transport/vaultpb/vault.proto",
+}
+
+const (
+	Logins_GetProvider_FullMethodName  = "/conclave.vault.v1.Logins/GetProvider"
+	Logins_Login_FullMethodName        = "/conclave.vault.v1.Logins/Login"
+	Logins_EnrolFactor_FullMethodName  = "/conclave.vault.v1.Logins/EnrolFactor"
+	Logins_VerifyFactor_FullMethodName = "/conclave.vault.v1.Logins/VerifyFactor"
+	Logins_ResetFactor_FullMethodName  = "/conclave.vault.v1.Logins/ResetFactor"
+)
+
+// LoginsClient is the client API for Logins service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Logins are sessions by a provider's word, and second factors. RevokeToken ends a session.
+type LoginsClient interface {
+	// GetProvider says where to log in. It needs no credential.
+	GetProvider(ctx context.Context, in *GetProviderRequest, opts ...grpc.CallOption) (*GetProviderReply, error)
+	// Login exchanges a provider's token for a session, which is an API token. It needs no credential.
+	Login(ctx context.Context, in *LoginRequest, opts ...grpc.CallOption) (*LoginReply, error)
+	// EnrolFactor gives the caller the secret of a TOTP device. It counts once VerifyFactor has seen a code of it.
+	EnrolFactor(ctx context.Context, in *EnrolFactorRequest, opts ...grpc.CallOption) (*EnrolFactorReply, error)
+	// VerifyFactor takes a code, once. It counts for five minutes, for the credential that showed it, on every node.
+	VerifyFactor(ctx context.Context, in *VerifyFactorRequest, opts ...grpc.CallOption) (*VerifyFactorReply, error)
+	// ResetFactor forgets somebody's device, and always needs approval.
+	ResetFactor(ctx context.Context, in *ResetFactorRequest, opts ...grpc.CallOption) (*OrderReply, error)
+}
+
+type loginsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLoginsClient(cc grpc.ClientConnInterface) LoginsClient {
+	return &loginsClient{cc}
+}
+
+func (c *loginsClient) GetProvider(ctx context.Context, in *GetProviderRequest, opts ...grpc.CallOption) (*GetProviderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetProviderReply)
+	err := c.cc.Invoke(ctx, Logins_GetProvider_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) Login(ctx context.Context, in *LoginRequest, opts ...grpc.CallOption) (*LoginReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LoginReply)
+	err := c.cc.Invoke(ctx, Logins_Login_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) EnrolFactor(ctx context.Context, in *EnrolFactorRequest, opts ...grpc.CallOption) (*EnrolFactorReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EnrolFactorReply)
+	err := c.cc.Invoke(ctx, Logins_EnrolFactor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) VerifyFactor(ctx context.Context, in *VerifyFactorRequest, opts ...grpc.CallOption) (*VerifyFactorReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyFactorReply)
+	err := c.cc.Invoke(ctx, Logins_VerifyFactor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) ResetFactor(ctx context.Context, in *ResetFactorRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Logins_ResetFactor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// LoginsServer is the server API for Logins service.
+// All implementations must embed UnimplementedLoginsServer
+// for forward compatibility.
+//
+// Logins are sessions by a provider's word, and second factors. RevokeToken ends a session.
+type LoginsServer interface {
+	// GetProvider says where to log in. It needs no credential.
+	GetProvider(context.Context, *GetProviderRequest) (*GetProviderReply, error)
+	// Login exchanges a provider's token for a session, which is an API token. It needs no credential.
+	Login(context.Context, *LoginRequest) (*LoginReply, error)
+	// EnrolFactor gives the caller the secret of a TOTP device. It counts once VerifyFactor has seen a code of it.
+	EnrolFactor(context.Context, *EnrolFactorRequest) (*EnrolFactorReply, error)
+	// VerifyFactor takes a code, once. It counts for five minutes, for the credential that showed it, on every node.
+	VerifyFactor(context.Context, *VerifyFactorRequest) (*VerifyFactorReply, error)
+	// ResetFactor forgets somebody's device, and always needs approval.
+	ResetFactor(context.Context, *ResetFactorRequest) (*OrderReply, error)
+	mustEmbedUnimplementedLoginsServer()
+}
+
+// UnimplementedLoginsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLoginsServer struct{}
+
+func (UnimplementedLoginsServer) GetProvider(context.Context, *GetProviderRequest) (*GetProviderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProvider not implemented")
+}
+func (UnimplementedLoginsServer) Login(context.Context, *LoginRequest) (*LoginReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Login not implemented")
+}
+func (UnimplementedLoginsServer) EnrolFactor(context.Context, *EnrolFactorRequest) (*EnrolFactorReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method EnrolFactor not implemented")
+}
+func (UnimplementedLoginsServer) VerifyFactor(context.Context, *VerifyFactorRequest) (*VerifyFactorReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyFactor not implemented")
+}
+func (UnimplementedLoginsServer) ResetFactor(context.Context, *ResetFactorRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetFactor not implemented")
+}
+func (UnimplementedLoginsServer) mustEmbedUnimplementedLoginsServer() {}
+func (UnimplementedLoginsServer) testEmbeddedByValue()                {}
+
+// UnsafeLoginsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LoginsServer will
+// result in compilation errors.
+type UnsafeLoginsServer interface {
+	mustEmbedUnimplementedLoginsServer()
+}
+
+func RegisterLoginsServer(s grpc.ServiceRegistrar, srv LoginsServer) {
+	// If the following call panics, it indicates UnimplementedLoginsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Logins_ServiceDesc, srv)
+}
+
+func _Logins_GetProvider_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetProviderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).GetProvider(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_GetProvider_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).GetProvider(ctx, req.(*GetProviderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_Login_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).Login(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_Login_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).Login(ctx, req.(*LoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_EnrolFactor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EnrolFactorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).EnrolFactor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_EnrolFactor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).EnrolFactor(ctx, req.(*EnrolFactorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_VerifyFactor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyFactorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).VerifyFactor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_VerifyFactor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).VerifyFactor(ctx, req.(*VerifyFactorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_ResetFactor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetFactorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).ResetFactor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_ResetFactor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).ResetFactor(ctx, req.(*ResetFactorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Logins_ServiceDesc is the grpc.ServiceDesc for Logins service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Logins_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.vault.v1.Logins",
+	HandlerType: (*LoginsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetProvider",
+			Handler:    _Logins_GetProvider_Handler,
+		},
+		{
+			MethodName: "Login",
+			Handler:    _Logins_Login_Handler,
+		},
+		{
+			MethodName: "EnrolFactor",
+			Handler:    _Logins_EnrolFactor_Handler,
+		},
+		{
+			MethodName: "VerifyFactor",
+			Handler:    _Logins_VerifyFactor_Handler,
+		},
+		{
+			MethodName: "ResetFactor",
+			Handler:    _Logins_ResetFactor_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "transport/vaultpb/vault.proto",
+}
+
+const (
 	Log_ListEvents_FullMethodName    = "/conclave.vault.v1.Log/ListEvents"
 	Log_ReadRecords_FullMethodName   = "/conclave.vault.v1.Log/ReadRecords"
 	Log_TreeHeads_FullMethodName     = "/conclave.vault.v1.Log/TreeHeads"

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -163,6 +164,12 @@ func (p *Plane) Leads() bool { return p.Proposer.IsLeader() }
 // State is the newest that this node has applied.
 func (p *Plane) State() *fsm.State { return p.Replica.State() }
 
+// Self is this node as a caller, for the cluster's own keys.
+func (p *Plane) Self(s *fsm.State) policy.Principal {
+	n, _ := s.Node(p.Node)
+	return policy.Principal{ID: fsm.ActorOf(s.ClusterID(), fsm.RoleNode, string(n.ID)), Credential: fsm.Credential{Key: sha256.Sum256(n.IdentityKey)}}
+}
+
 // ClusterID is empty before the cluster is founded.
 func (p *Plane) ClusterID() string { return p.State().Cluster().ID }
 
@@ -294,7 +301,7 @@ func (p *Plane) Key(ctx context.Context, c policy.Principal, name fsm.KeyName) (
 		return fsm.Key{}, 0, err
 	}
 	k := s.KeyRecord(name)
-	if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}); err != nil {
+	if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Name: name, Key: k}); err != nil {
 		return fsm.Key{}, 0, err
 	}
 	if k == nil {

@@ -49,6 +49,7 @@ var (
 type Refused struct {
 	Code    fsm.Code `cbor:"code"`
 	Message string   `cbor:"message"`
+	Request string   `cbor:"request,omitempty"` // that waits for approval
 }
 
 func (r *Refused) Error() string { return r.Message }
@@ -61,7 +62,7 @@ func Refusal(r fsm.Result) error {
 	if r.Code == fsm.CodeOK {
 		return nil
 	}
-	return &Refused{Code: r.Code, Message: r.Message}
+	return &Refused{Code: r.Code, Message: r.Message, Request: r.Request}
 }
 
 // fault is an error on its way between two nodes: a name from the table below, or a refusal, or a pending barrier.

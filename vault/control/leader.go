@@ -59,7 +59,7 @@ func (p *Plane) foresee(ctx context.Context, e fsm.Entry) (r fsm.Result, decided
 	}
 	r, logged := s.Preview(e.Stamped(p.Clock.Stamp(ctx)))
 	r.Index = min(r.Index, s.Applied())
-	return r, r.Code != fsm.CodeOK || !logged, nil
+	return r, !logged, nil
 }
 
 // ReadyToLead makes sure, once a term, that this leader has applied all that earlier leaders committed: it must not authorise

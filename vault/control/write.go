@@ -56,6 +56,15 @@ func (p *Plane) Order(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	return p.Write(ctx, c, id, cmd, cmd)
 }
 
+// OrderOnce is Order for a command that this node gives for its caller. The request id is new, so no client can have an earlier answer again.
+func (p *Plane) OrderOnce(ctx context.Context, c policy.Principal, cmd fsm.Command) (fsm.Result, error) {
+	id, err := uuid.NewV7()
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return p.Order(ctx, c, fsm.RequestID(id.String()), cmd)
+}
+
 // Report proposes a command of this node's own, as one request however often it must be sent.
 func (p *Plane) Report(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	id, err := uuid.NewV7()

@@ -149,6 +149,9 @@ func Identify(s *fsm.State, chain []*x509.Certificate, now time.Time) (policy.Pr
 		return who, until, fmt.Errorf("%w: it begins on %s; is the clock right?", policy.ErrUnauthenticated, leaf.NotBefore.Format(time.RFC3339))
 	}
 	for _, a := range s.Foreign().Authorities() {
+		if a.Provider != nil {
+			continue
+		}
 		client, end, err := Vouch(a, chain, now)
 		switch {
 		case errors.Is(err, errNoName), errors.Is(err, errUnsigned):

@@ -238,3 +238,20 @@ func CanName(a fsm.ForeignAuthority, identity string) error {
 	}
 	return fmt.Errorf("no client of %s can be %s: its rule makes identities like %s of names like %s", a.Name, identity, a.Identity, a.Match)
 }
+
+// GroupsOf are the groups that follow from an identity alone, sorted. A group may also be made of a part of the certificate's name that the identity leaves out.
+func GroupsOf(a fsm.ForeignAuthority, identity string) (groups []string) {
+	r, err := newRule(a.Match, a.Identity, a.Groups)
+	if err != nil {
+		return nil
+	}
+	for _, values := range r.values(identity) {
+		for _, t := range r.groups {
+			if name, err := t.fill(values); err == nil {
+				groups = append(groups, name)
+			}
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}

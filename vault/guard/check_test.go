@@ -16,10 +16,16 @@ import (
 // createIn makes a key of a class.
 func (n *node) createIn(class string, name fsm.KeyName, alg hsm.Algorithm) {
 	n.t.Helper()
+	if class == strict {
+		n.apply(fsm.CreateClass{Class: fsm.Class{Name: strict, Lease: fsm.LeaseStrict, UsageLog: fsm.UsageDurable, MinDestroyWait: 30 * 24 * time.Hour}})
+	}
 	c := n.newKey(name, alg, "")
 	c.Class = class
 	n.apply(c)
 }
+
+// strict is a class with the lease of public-trust, and without its approvals.
+const strict = "strict"
 
 // use does nothing with a key, and says whether a result would have been released.
 func (n *node) use(op fsm.Action, name fsm.KeyName) error {
@@ -34,10 +40,10 @@ func (n *node) use(op fsm.Action, name fsm.KeyName) error {
 	return err
 }
 
-// TestStrictNeedsTheLeaderAndNoClock: a key of class public-trust is used without any lease, after the leader was asked.
+// TestStrictNeedsTheLeaderAndNoClock: a key of a strict class is used without any lease, after the leader was asked.
 func TestStrictNeedsTheLeaderAndNoClock(t *testing.T) {
 	n := newNode(t)
-	n.createIn(fsm.ClassPublicTrust, "root", hsm.HMACSHA256)
+	n.createIn(strict, "root", hsm.HMACSHA256)
 	n.clock.advance(time.Hour)
 	asked := n.caught.Load()
 	want(t, n.use(fsm.OpVerifyMAC, "root"), nil)
@@ -124,7 +130,7 @@ func TestAPermissionIsRememberedNoLongerThanItHolds(t *testing.T) {
 	check(nil)
 	class.Approvals = []fsm.Approval{{Operation: fsm.ApprovalUse, Quorum: 1}}
 	n.apply(fsm.UpdateClass{Class: class})
-	check(guard.ErrNeedsApproval)
+	want(t, n.use(fsm.OpSign, "till"), guard.ErrNeedsApproval)
 	request.Name = "pay"
 	check(nil)
 	n.sealed.Store(true)

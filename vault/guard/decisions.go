@@ -88,9 +88,9 @@ func refusedMode(s *fsm.State, req Request, err error) fsm.LeaseMode {
 
 // decided is decide, remembered. Without an error there is a decision.
 func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, error) {
-	req.Bytes = 0 // nothing about a permission
+	question := req.question()
 	slot := g.decisions.slot(req)
-	if d := slot.Load(); d != nil && d.req == req && d.holds(s) {
+	if d := slot.Load(); d != nil && d.req == question && d.holds(s) {
 		if audit != nil {
 			audit(g, s, req)
 		}
@@ -101,11 +101,11 @@ func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, erro
 		return verdict{}, refusedMode(s, req, err), err
 	}
 	d := &decision{
-		req: req, sel: sel, key: s.KeyRecord(req.Name), class: s.Classes().Record(sel.Key.Class),
+		req: question, sel: sel, key: s.KeyRecord(req.Name), class: s.Classes().Record(sel.Key.Class),
 		caller: policy.GroundsOf(s, req.Caller), cluster: s.ClusterID(), accounts: g.ledger.of(s, req.Op, sel), restriction: s.Barriers().LastRestriction(),
 	}
 	d.index.Store(s.Applied())
-	if req.Reason == "" && d.caller != (policy.Grounds{}) { // a reason is written once and would only fill the table
+	if req.Reason == "" && !sel.conditional && d.caller != (policy.Grounds{}) { // a reason is written once and would only fill the table
 		slot.Store(d)
 	}
 	return verdict{decision: d, state: s}, sel.mode, nil

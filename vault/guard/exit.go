@@ -21,7 +21,7 @@ var ExitKey any = exitKey{}
 // Released is a result that left the guard, as far as its permission goes.
 type Released struct {
 	guard *Guard
-	*decision
+	req   Request
 	index uint64 // of the state that gave the permission
 	rests lease.Lease
 	at    time.Time
@@ -31,9 +31,9 @@ type Released struct {
 const atOnce = 100 * time.Millisecond
 
 // leaves tells the request's Exit.
-func (g *Guard) leaves(ctx context.Context, v verdict) {
+func (g *Guard) leaves(ctx context.Context, req Request, v verdict) {
 	if e, ok := ctx.Value(ExitKey).(Exit); ok {
-		e.Leaves(Released{g, v.decision, v.state.Applied(), v.rests, time.Now()})
+		e.Leaves(Released{g, req, v.state.Applied(), v.rests, time.Now()})
 	}
 }
 
@@ -41,7 +41,7 @@ func (g *Guard) leaves(ctx context.Context, v verdict) {
 func (g *Guard) Passes(ctx context.Context, req Request) error {
 	v, err := g.check(req, lease.Lease.ValidSurely)
 	if err == nil {
-		g.leaves(ctx, v)
+		g.leaves(ctx, req, v)
 	}
 	return err
 }
@@ -57,6 +57,9 @@ func (r *Released) Again() error {
 		return nil
 	}
 	v, err := g.check(r.req, lease.Lease.ValidSurely)
+	if err == nil {
+		err = r.req.unapproved(v.sel)
+	}
 	if err != nil {
 		return err
 	}
@@ -69,6 +72,6 @@ func (r *Released) Again() error {
 			v.rests = lease.Lease{}
 		}
 	}
-	r.decision, r.index, r.rests = v.decision, v.state.Applied(), v.rests
+	r.index, r.rests = v.state.Applied(), v.rests
 	return nil
 }

@@ -58,7 +58,7 @@ func TestResultsThatWaitAreDecidedAgain(t *testing.T) {
 // TestStrictResultsDoNotWaitWithoutALease: they may leave without one, but nobody waits for a node that has none.
 func TestStrictResultsDoNotWaitWithoutALease(t *testing.T) {
 	n := newNode(t)
-	n.createIn(fsm.ClassPublicTrust, "root", hsm.HMACSHA256)
+	n.createIn(strict, "root", hsm.HMACSHA256)
 	n.clock.advance(time.Hour)
 	r := n.released("root")
 	for deadline := time.Now().Add(20 * time.Second); r.Again() != nil; r = n.released("root") { // this machine may be slow

@@ -111,15 +111,6 @@ func TestExportRefusals(t *testing.T) {
 	x.apply(fsm.ChangeKey{Name: "held", Action: fsm.ActionSuspend, Reason: "drill"})
 	x.createExportable("never", hsm.HMACSHA256)
 	x.apply(fsm.UpdateKey{Name: "never", NeverExportable: true})
-	class, _ := x.machine.State().Classes().Get(fsm.ClassStandard)
-	class.Name, class.Approvals = "board", []fsm.Approval{{Operation: "export", Quorum: 2}}
-	x.apply(fsm.CreateClass{Class: class})
-	x.createExportable("two", hsm.HMACSHA256)
-	x.apply(fsm.SetKeyClass{Name: "two", Class: "board"})
-	class.Name, class.Approvals, class.MFA = "careful", nil, true
-	x.apply(fsm.CreateClass{Class: class})
-	x.createExportable("factor", hsm.HMACSHA256)
-	x.apply(fsm.SetKeyClass{Name: "factor", Class: "careful"})
 	x.renew()
 	bob, stranger := x.bob, x.admin
 	stranger.Serial = "ff"
@@ -130,7 +121,6 @@ func TestExportRefusals(t *testing.T) {
 	}{
 		"a user of the key": {bob, "mac", policy.ErrDenied}, "a stranger": {stranger, "mac", policy.ErrUnauthenticated}, "no key": {x.admin, "none", guard.ErrNotFound},
 		"not made so": {x.admin, "kept", guard.ErrKeyState}, "suspended": {x.admin, "held", guard.ErrKeyState}, "never": {x.admin, "never", guard.ErrKeyState},
-		"approvals": {x.admin, "two", guard.ErrNeedsApproval}, "a second factor": {x.admin, "factor", policy.ErrDenied},
 	} {
 		if out, err := x.export(c.who, c.name); !errors.Is(err, c.want) || out != nil {
 			t.Errorf("%s: %v, want %v", what, err, c.want)

@@ -1,9 +1,12 @@
 package guard
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
@@ -67,6 +70,8 @@ type Config struct {
 	Background func(func(context.Context)) bool
 	// Except returns when the lifecycle log has a use that is an exception (fsm.Permission), applied here. nil: there are none here.
 	Except func(context.Context, Request, Selected) error
+	// Approve returns when the log has spent an approval for a use. nil: there are none here.
+	Approve func(context.Context, policy.Principal, fsm.UseKey) error
 	// Uses is where every use is recorded.
 	Uses *usage.Log
 	// Forwarded returns when a receiver of a class's uses has read the usage log below the record end, and fails if none works. nil: there are no receivers.
@@ -112,6 +117,56 @@ type Request struct {
 	Version fsm.Version // 0: the primary version
 	Reason  string      // where a class asks for one
 	Bytes   uint64      // what the operation is given, for use budgets
+	Input   *Input      // nil: there is nothing for grants and approvers to look at
+	// PartOf is the action that the caller asked for, if this is a step of it: the right is that one's.
+	PartOf fsm.Action
+}
+
+// Input is what one call gives to a key. The steps and tries of the call share it, and with it one approval.
+type Input struct {
+	Data      []byte // that an approval is bound to; nil for a plaintext
+	Prehashed bool   // Data is a digest
+	Scheme    hsm.Scheme
+	Context   map[string]string
+
+	approved bool
+}
+
+// question is the request without what differs from call to call.
+func (r Request) question() Request {
+	r.Bytes, r.Input, r.Caller.Call = 0, nil, policy.Call{}
+	return r
+}
+
+// approve spends an approval, unless the call has done so.
+func (g *Guard) approve(ctx context.Context, req Request, sel Selected) error {
+	in := req.Input
+	if in.approved || g.cfg.Approve == nil {
+		return req.unapproved(sel)
+	}
+	use := fsm.UseKey{Name: req.Name, Operation: cmp.Or(req.PartOf, req.Op), Version: sel.Version.Version, Bytes: req.Bytes, Scheme: string(in.Scheme), Reason: req.Reason}
+	if req.Op == fsm.OpDecrypt { // the ciphertext fits one version, and several may be tried
+		use.Version = 0
+	}
+	if sum := sha256.Sum256(in.Data); in.Prehashed {
+		use.Digest = in.Data
+	} else if in.Data != nil {
+		use.SHA256 = sum[:]
+	}
+	for _, name := range slices.Sorted(maps.Keys(in.Context)) {
+		use.Context = append(use.Context, fsm.Label{Name: name, Value: in.Context[name]})
+	}
+	err := g.cfg.Approve(ctx, req.Caller, use)
+	in.approved = err == nil
+	return err
+}
+
+// unapproved holds a result back if the key's class demands an approval that the call has not spent: the class was raised while it ran.
+func (r Request) unapproved(sel Selected) error {
+	if sel.approval && (r.Input == nil || !r.Input.approved) {
+		return fmt.Errorf("%w: class %s demands it for each use", ErrNeedsApproval, sel.Key.Class)
+	}
+	return nil
 }
 
 // Selected is the version that a request was resolved to, and what a caller must be told about it.
@@ -121,19 +176,29 @@ type Selected struct {
 	Warning string
 	Index   uint64 // of the state that decided
 
-	mode      fsm.LeaseMode // of the key's class in that state
-	exception bool          // only for administrators, and only when it is logged
+	mode        fsm.LeaseMode // of the key's class in that state
+	exception   bool          // only for who has that right, and only when it is logged
+	approval    bool          // only when one was spent
+	conditional bool          // a grant looked at this call
 }
 
 // Use lends a working copy to use, for one request, between the two checks. What use computed may leave the node only if Use
-// returns nil. The returned Selected carries the index of the state that the deciding (second) check saw. An exception is in the lifecycle log before the working
+// returns nil. The returned Selected carries the index of the state that the deciding (second) check saw. An exception or an approval is in the lifecycle log before the working
 // copy is lent.
 func (g *Guard) Use(ctx context.Context, req Request, use func(context.Context, Key, Selected) error) (Selected, error) {
 	var sel Selected
+	if req.Input == nil {
+		req.Input = new(Input)
+	}
 	err := g.settled(ctx, req, func() (err error) {
 		sel, err = g.attempt(ctx, req, func(ctx context.Context, sel Selected) (used, err error) {
 			if sel.exception {
 				if err := g.cfg.Except(ctx, req, sel); err != nil {
+					return nil, err
+				}
+			}
+			if sel.approval {
+				if err := g.approve(ctx, req, sel); err != nil {
 					return nil, err
 				}
 			}
@@ -222,10 +287,15 @@ func negative(err error) bool {
 	return Forbids(err) || denies(err) || is(err, ErrNotFound, ErrWrongKey)
 }
 
-// decide is a function of the state alone.
+// decide is a function of the state and the request alone.
 func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	k, found := s.Key(req.Name)
-	if err := policy.Authorize(s, req.Caller, req.Op, s.OfKey(req.Name)); err != nil {
+	on := s.OfKey(req.Name)
+	if req.Input != nil {
+		on.Context = req.Input.Context
+	}
+	conditional, err := policy.Decide(s, req.Caller, cmp.Or(req.PartOf, req.Op), on)
+	if err != nil {
 		return Selected{}, err
 	}
 	if !found {
@@ -242,10 +312,10 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if !p.Allowed {
 		return Selected{}, refusal(p, k, v)
 	}
-	if p.Exception && (g.cfg.Except == nil || policy.Authorize(s, req.Caller, exception, s.OfKey(req.Name)) != nil) {
-		return Selected{}, fmt.Errorf("%w: %s version %d is %s, and only an administrator may use it for %s", ErrKeyState, k.Name, v.Version, v.State, req.Op.Verb())
+	if p.Exception && (g.cfg.Except == nil || policy.Authorize(s, req.Caller, exception, on) != nil) {
+		return Selected{}, fmt.Errorf("%w: %s version %d is %s, and %s takes the role administrator, or a grant of %s", ErrKeyState, k.Name, v.Version, v.State, req.Op.Verb(), exception)
 	}
-	return Selected{Key: k, Version: v, Warning: p.Warning, Index: s.Applied(), mode: leaseMode(s, k.Class), exception: p.Exception}, nil
+	return Selected{Key: k, Version: v, Warning: p.Warning, Index: s.Applied(), mode: leaseMode(s, k.Class), exception: p.Exception, approval: p.Approval, conditional: conditional}, nil
 }
 
 func version(k fsm.Key, v fsm.Version) (fsm.KeyVersion, bool) {
@@ -257,12 +327,7 @@ func version(k fsm.Key, v fsm.Version) (fsm.KeyVersion, bool) {
 
 func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {
 	kind := ErrKeyState
-	switch p.Code {
-	case fsm.CodeNeedsApproval:
-		kind = ErrNeedsApproval
-	case fsm.CodeDenied:
-		kind = policy.ErrDenied
-	case fsm.CodeUnsupported:
+	if p.Code == fsm.CodeUnsupported {
 		kind = ErrWrongKey
 	}
 	return fmt.Errorf("%w: %s version %d: %s", kind, k.Name, v.Version, p.Message)

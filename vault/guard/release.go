@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
 
@@ -55,7 +56,7 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 		if t := v.accounts.tally; t != nil { // what was withheld is no use that anybody had something of
 			t.note(e.Time.UnixMilli())
 		}
-		g.leaves(ctx, v)
+		g.leaves(ctx, req, v)
 		return v, nil
 	}
 }
@@ -63,6 +64,9 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 // decideLast is the deciding check, and whether what was charged still covers the use.
 func (g *Guard) decideLast(ctx context.Context, req Request, first verdict, c charge) (verdict, error) {
 	v, err := g.checkAgain(ctx, req, first)
+	if err == nil {
+		err = req.unapproved(v.sel)
+	}
 	if err == nil && !g.covers(c, v) {
 		err = errVoid
 	}
@@ -85,10 +89,13 @@ func (g *Guard) entry(ctx context.Context, req Request, first verdict, used erro
 
 // blank is a record of who asks for what, and from where.
 func (g *Guard) blank(ctx context.Context, req Request, s *fsm.State) usage.Entry {
-	call := usage.CallOf(ctx)
+	call, factors := usage.CallOf(ctx), strings.ReplaceAll(string(req.Caller.Factors), "\n", ",")
+	if req.Caller.SecondFactor(s) {
+		factors += "," + policy.FactorSecond
+	}
 	return usage.Entry{
 		Time: g.cfg.Uses.Now(), Index: s.Applied(), Action: string(req.Op), Bytes: req.Bytes,
-		Principal: string(req.Caller.ID), Credential: req.Caller.Shown(), Factors: strings.ReplaceAll(string(req.Caller.Factors), "\n", ","),
+		Principal: string(req.Caller.ID), Credential: req.Caller.Shown(), Factors: factors,
 		Door: call.Door, Address: call.Address, RequestID: call.RequestID,
 	}
 }

@@ -14,14 +14,13 @@ import (
 )
 
 // Trust records a foreign authority with its rule, or replaces both. Its certificates and templates are read here, because no replica does.
-func (k *Keeper) Trust(ctx context.Context, c policy.Principal, id fsm.RequestID, a fsm.ForeignAuthority, reason string) (uint64, error) {
-	a.MaxLife = cmp.Or(a.MaxLife, foreign.DefaultLife)
-	order := fsm.TrustAuthority{Authority: a, Reason: reason}
+func (k *Keeper) Trust(ctx context.Context, c policy.Principal, id fsm.RequestID, order fsm.TrustAuthority) (uint64, error) {
+	order.Authority.MaxLife = cmp.Or(order.Authority.MaxLife, foreign.DefaultLife)
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(order), fsm.Resource{})
 	if err != nil {
 		return 0, err
 	}
-	if err := foreign.Check(a, s.ClusterID()); err != nil {
+	if err := foreign.Check(order.Authority, s.ClusterID()); err != nil {
 		return 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
 	written, err := k.plane.Order(ctx, c, id, order)
@@ -46,6 +45,9 @@ func (k *Keeper) Deny(ctx context.Context, c policy.Principal, id fsm.RequestID,
 }
 
 func deniable(s *fsm.State, order fsm.DenyForeign) error {
+	if a := s.Foreign().Authority(order.Authority); a != nil && a.Provider != nil && order.Serial != "" {
+		return fmt.Errorf("%s is a provider, whose people have no certificates: deny an identity, or end a session with conclave token revoke", a.Name)
+	}
 	if n, decimal := new(big.Int).SetString(order.Serial, 10); decimal {
 		return fmt.Errorf("serial %s has digits only, and some programs write decimal numbers: if it is hex write 0x%s, if it is decimal write 0x%x", order.Serial, order.Serial, n)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"net/netip"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -17,8 +16,8 @@ import (
 // CreateToken records the API token that the caller has signed a warrant for. Issuer is filled in here. The secret stays with the caller.
 func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature) (fsm.Certificate, uint64, error) {
 	for _, network := range g.Token.Networks {
-		if p, err := netip.ParsePrefix(network); err != nil || p != p.Masked() || p.Addr().Is4In6() {
-			return fsm.Certificate{}, 0, fmt.Errorf("%w: %.60q is not a network; write 10.1.0.0/16, or 10.1.2.3/32 for one machine", control.ErrInvalid, network)
+		if err := policy.CheckNetwork(network); err != nil {
+			return fsm.Certificate{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
 	}
 	if g.Life%time.Second != 0 {

@@ -1,9 +1,11 @@
 // Package policy answers one question from the replicated state alone: may this principal do this? It is consulted by the node
 // that was called, by the leader again, and by the guard before and after every use of a key.
 //
-// What each action takes stands in fsm's table of actions; here stands what each role has. An administrator manages and may use every key; an auditor reads
-// everything but sealed shares, and changes and uses nothing; a user may use, and read, the keys whose label users= names it. A custodian, known by the key in the
-// roster, takes part in ceremonies. A client of a foreign authority has a user's rights to the keys that name him or a group of his, and no others. A credential that the state does not record, or records as revoked, is nobody's, so taking a role away is a restriction like any other.
+// First the credential must be one that the state knows and has not revoked (policy.go). Then three things can allow an action: the role in a certificate of an
+// administrator or an auditor, the label users of the key, and a grant. A deny wins over all three (grants.go). What cannot be granted (ceremonies, certificates, what
+// everybody may) goes by the table of actions alone.
 //
-// It is pure: no clock (expiry is TLS's and the caller's business), no I/O.
+// It is not the place of approvals and of the second factor that a class demands: every replica checks those, in fsm.
+//
+// It reads no clock: the time of a call is a part of the principal. It reads no file but those of time zones, once each.
 package policy

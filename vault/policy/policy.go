@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ var (
 	ErrReconnect = errors.New("the trusted authorities have changed since this connection was made: connect again")
 	// ErrDenied: the caller is known and may not. One text for "absent" and "forbidden", so that a stranger learns nothing.
 	ErrDenied = errors.New("not permitted, or there is no such object")
-	// ErrNotUser is ErrDenied where the key's label users would have to name the caller.
+	// ErrNotUser is ErrDenied where a grant, or the key's label users, would have to name the caller.
 	ErrNotUser = fmt.Errorf("%w", ErrDenied)
 	// ErrRole is ErrDenied for want of a role.
 	ErrRole = fmt.Errorf("%w", ErrDenied)
@@ -35,6 +36,8 @@ type Principal struct {
 	Factors Names `json:"factors,omitempty"`
 	// Vouched is the index of the rule by which a foreign authority vouches for the identity; 0: none does.
 	Vouched uint64 `json:"vouched,omitempty"`
+	// Call is from where and when he calls. All the rest is the same for each of his calls.
+	Call Call `json:"call,omitzero"`
 }
 
 // Shown is what a log calls the credential: a certificate's serial number, or the fingerprint of a key without one.
@@ -51,14 +54,20 @@ const FactorCertificate = "certificate"
 // FactorToken is the secret of an API token.
 const FactorToken = "token"
 
-// ByToken reports whether the credential is an API token.
-func (p Principal) ByToken() bool {
-	for factor := range strings.SplitSeq(string(p.Factors), "\n") {
-		if factor == FactorToken {
-			return true
-		}
-	}
-	return false
+// ByToken reports whether the credential is an API token, or the session of a login.
+func (p Principal) ByToken() bool { return p.Factors.Has(FactorToken) }
+
+// FactorSecond is what the usage log adds for a caller who has shown a second factor.
+const FactorSecond = "second-factor"
+
+// SecondFactor reports whether he has shown one lately, with this credential.
+func (p Principal) SecondFactor(s *fsm.State) bool {
+	return s.Factors().Until(p.ID, p.Credential).After(cmp.Or(p.Call.At, s.Time()))
+}
+
+// Asks is the question whether he may do something.
+func (p Principal) Asks(s *fsm.State, d *fsm.Deed, on fsm.Resource) Question {
+	return Question{ID: p.ID, Groups: p.Groups, Call: p.Call, Factor: p.SecondFactor(s), Deed: d, On: on}
 }
 
 // Names is a set of names in one text, sorted, a line for each: permissions are remembered by whom they are for, so a Principal can be compared.
@@ -67,48 +76,94 @@ type Names string
 // NamesOf joins sorted names.
 func NamesOf(sorted []string) Names { return Names(strings.Join(sorted, "\n")) }
 
+// Has reports whether a name is among them.
+func (n Names) Has(name string) bool {
+	for one := range strings.SplitSeq(string(n), "\n") {
+		if one == name {
+			return true
+		}
+	}
+	return false
+}
+
 // Authorize is the one question about rights: may p do a to what it concerns? It answers from one state: an entry node, the leader and the guard each ask
 // with theirs.
 func Authorize(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) error {
-	role, err := identify(s, p)
-	if err != nil {
-		return err
-	}
-	if p.ByToken() && a.Deed().Has(fsm.Admits) {
-		return fmt.Errorf("%w: an API token lets nobody in; call with a certificate", ErrDenied)
-	}
-	who := a.Deed().Who
-	if (on.Name.Own() || on.Key != nil && on.Key.Name.Own()) && (who == fsm.Administrators || who == fsm.KeyUsers) {
-		return fmt.Errorf("%w: keys below %s are the cluster's own, and only its nodes use and change them", ErrDenied, fsm.OwnKeys)
-	}
-	if permitted(who, role, p, on) && reaches(s, p, on) {
-		return nil
-	}
-	switch who {
-	case fsm.KeyUsers, fsm.KeyReaders:
-		return ErrNotUser
-	case fsm.Conveners:
-		if on.Purpose == fsm.PurposeUnseal {
-			return fmt.Errorf("%w: nobody ends an unseal: it ends by itself, and custodians who want no part in it give no share", ErrRole)
-		}
-		if on.Purpose == fsm.PurposeAppointment {
-			return fmt.Errorf("%w: only custodians appoint administrators, and end an appointment", ErrRole)
-		}
-		return fmt.Errorf("%w: this needs the role %s", ErrRole, fsm.RoleAdministrator)
-	case fsm.Holders:
-		return fmt.Errorf("%w: for others this needs the role %s", ErrRole, fsm.RoleAdministrator)
-	default:
-		return fmt.Errorf("%w: this needs the role %s", ErrRole, strings.ReplaceAll(who.String(), ", ", " or "))
-	}
+	_, err := Decide(s, p, a, on)
+	return err
 }
 
-// reaches is false if the caller's token is limited to other keys.
+// Decide is Authorize for whoever remembers answers. A conditional one holds for this call only.
+func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (conditional bool, err error) {
+	role, err := identify(s, p)
+	if err != nil {
+		return false, err
+	}
+	d := a.Deed()
+	if on.Key != nil {
+		on.Name = on.Key.Name
+	}
+	switch {
+	case p.ByToken() && d.Has(fsm.Admits):
+		return false, fmt.Errorf("%w: an API token lets nobody in; call with a certificate", ErrDenied)
+	case on.Name.Own() && (d.Who == fsm.Administrators || d.Who == fsm.KeyUsers):
+		return false, fmt.Errorf("%w: keys below %s are the cluster's own, and only its nodes use and change them", ErrDenied, fsm.OwnKeys)
+	case !d.Grantable() && permitted(d, role, p, on):
+		return false, nil
+	case !d.Grantable() || !reaches(s, p, on):
+		return false, refusal(d, on)
+	}
+	for q := p.Asks(s, d, on); ; q.On.Scopes = q.On.Scopes[1:] { // a change of several grants takes the right to each
+		answer := q.Ask(s, nil)
+		switch conditional = conditional || answer.Conditional; {
+		case answer.denied != nil:
+			return false, fmt.Errorf("%w: deny %s forbids it (%s)", ErrNotUser, answer.denied.ID(), answer.denied.Rule)
+		case !answer.Allowed && answer.wantsFactor:
+			return false, fmt.Errorf("%w: your grant needs a second factor: %s", ErrDenied, fsm.ShowFactor)
+		case !answer.Allowed:
+			return false, refusal(d, on)
+		}
+		if len(q.On.Scopes) < 2 {
+			break
+		}
+	}
+	if on.NewUsers {
+		on.NewUsers = false
+		if Authorize(s, p, fsm.ActionGrant, on) != nil {
+			return false, fmt.Errorf("%w: somebody would gain a right to the key, and that needs a grant of %s, too", ErrRole, fsm.ActionGrant)
+		}
+	}
+	return conditional, nil
+}
+
+// refusal depends on the action alone, and never on what there is.
+func refusal(d *fsm.Deed, on fsm.Resource) error {
+	switch {
+	case d.Who == fsm.KeyUsers || d.Who == fsm.KeyReaders:
+		return ErrNotUser
+	case d.Who == fsm.Conveners && on.Purpose == fsm.PurposeUnseal:
+		return fmt.Errorf("%w: nobody ends an unseal: it ends by itself, and custodians who want no part in it give no share", ErrRole)
+	case d.Who == fsm.Conveners && on.Purpose == fsm.PurposeAppointment:
+		return fmt.Errorf("%w: only custodians appoint administrators, and end an appointment", ErrRole)
+	case d.Who == fsm.Conveners:
+		return fmt.Errorf("%w: this needs the role %s", ErrRole, fsm.RoleAdministrator)
+	case d.Who == fsm.Holders:
+		return fmt.Errorf("%w: for others this needs the role %s", ErrRole, fsm.RoleAdministrator)
+	}
+	need := "this needs the role " + strings.ReplaceAll(d.Who.String(), ", ", " or ")
+	if d.Grantable() {
+		need += ", or a grant of " + string(d.Action.Granted())
+	}
+	return fmt.Errorf("%w: %s", ErrRole, need)
+}
+
+// reaches is false if the caller's token is limited to other keys. Such a token does nothing else that can be granted either.
 func reaches(s *fsm.State, p Principal, on fsm.Resource) bool {
-	if !p.ByToken() || on.Key == nil {
+	if !p.ByToken() {
 		return true
 	}
-	c, _ := s.Certificate(p.Credential)
-	return c.Token != nil && (len(c.Token.Terms.Keys) == 0 || slices.Contains(c.Token.Terms.Keys, string(on.Key.Name)))
+	keys := s.CertificateRecord(p.Serial).Token.Terms.Keys
+	return len(keys) == 0 || slices.Contains(keys, string(on.Name))
 }
 
 // Grounds are the records by which a principal is known. Whoever remembers that Authorize said yes keeps them beside the answer, which holds only while the state has the
@@ -124,43 +179,34 @@ func GroundsOf(s *fsm.State, p Principal) Grounds {
 	return Grounds{s.CertificateRecord(p.Serial), s.Foreign().Vouching(p.ID)}
 }
 
-func permitted(who fsm.Right, role fsm.Role, p Principal, on fsm.Resource) bool {
+// ByRole reports whether somebody may do what cannot be granted, for himself where that matters.
+func ByRole(d *fsm.Deed, who fsm.Actor) bool {
+	return permitted(d, who.Role(), Principal{ID: who}, fsm.Resource{Holder: who})
+}
+
+// permitted decides about what cannot be granted.
+func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
+	who := d.Who
 	if role == fsm.RoleNode { // which speaks for itself elsewhere
 		return who == fsm.Nodes && on.Name.Own()
 	}
+	administrator, custodian := role == fsm.RoleAdministrator, role == fsm.RoleCustodian
 	switch who {
-	case fsm.ByItself, fsm.Members, fsm.Leaders, fsm.Nodes: // nobody who calls
-		return false
 	case fsm.Everybody:
 		return true
+	case fsm.Administrators:
+		return administrator
+	case fsm.Holders:
+		if role == fsm.RoleForeign && d.Action != fsm.ActionOf(fsm.RevokeToken{}) && d.Action != fsm.ActionOf(fsm.ResetFactor{}) { // only his authority renews him
+			return false
+		}
+		return administrator || !custodian && on.Holder == p.ID
+	case fsm.Attendants:
+		return administrator || custodian
+	case fsm.Conveners: // an unseal ends by itself, and whoever could end it could keep a cluster sealed
+		return administrator && on.Purpose != fsm.PurposeUnseal && on.Purpose != fsm.PurposeAppointment || custodian && on.Purpose.Custodial()
 	}
-	if who == fsm.Conveners && on.Purpose == fsm.PurposeUnseal { // it ends by itself, and whoever could end it could keep a cluster sealed
-		return false
-	}
-	switch role {
-	case fsm.RoleAdministrator:
-		return who != fsm.Conveners || on.Purpose != fsm.PurposeAppointment
-	case fsm.RoleAuditor:
-		return who == fsm.Overseers || who == fsm.KeyReaders || who == fsm.Holders && on.Holder == p.ID
-	case fsm.RoleCustodian:
-		return who == fsm.Attendants || who == fsm.Conveners && on.Purpose.Custodial()
-	case fsm.RoleUser:
-		return who == fsm.Holders && on.Holder == p.ID || (who == fsm.KeyUsers || who == fsm.KeyReaders) && on.Key != nil && on.Key.MayUse(p.ID.Name())
-	case fsm.RoleForeign:
-		return (who == fsm.KeyUsers || who == fsm.KeyReaders) && on.Key != nil && names(*on.Key, p)
-	default:
-		return false
-	}
-}
-
-// names reports whether the label users of a key has a foreign identity, AUTHORITY/IDENTITY, or one of its groups, @AUTHORITY/GROUP.
-func names(k fsm.Key, p Principal) bool {
-	authority, _, _ := strings.Cut(p.ID.Name(), "/")
-	groups := strings.Split(string(p.Groups), "\n")
-	return slices.ContainsFunc(k.Users(), func(user string) bool {
-		group, grouped := strings.CutPrefix(user, "@"+authority+"/")
-		return user == p.ID.Name() || grouped && slices.Contains(groups, group)
-	})
+	return false
 }
 
 // Identify checks that the credential is recorded for the principal, and not revoked. Another key with a recorded serial gets
@@ -185,13 +231,15 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		}
 		return fsm.RoleNode, nil
 	}
-	if p.ID.Role() == fsm.RoleForeign {
+	if p.ID.Role() == fsm.RoleForeign && !p.ByToken() { // a session is recorded, and revoked with whatever ends his provider's word
 		return fsm.RoleForeign, vouched(s, p)
 	}
 	rec, known := s.Certificate(p.Credential)
 	switch {
 	case !known || (rec.Token != nil) != p.ByToken():
 		return "", fmt.Errorf("%w: serial %s is not recorded in this cluster; issue one with: conclave pki issue", ErrUnauthenticated, p.Serial)
+	case rec.RevokedAt != 0 && rec.Role == fsm.RoleForeign:
+		return "", fmt.Errorf("%w: your session was ended at index %d (%s); begin another with: conclave login", ErrUnauthenticated, rec.RevokedAt, rec.Reason)
 	case rec.RevokedAt != 0 && rec.Token != nil:
 		return "", fmt.Errorf("%w: token %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
 	case rec.RevokedAt != 0:
@@ -206,7 +254,7 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 func vouched(s *fsm.State, p Principal) error {
 	authority, identity, _ := strings.Cut(p.ID.Name(), "/")
 	a := s.Foreign().Vouching(p.ID)
-	if a == nil || p.Vouched == 0 || p.ID != fsm.ActorOf(s.ClusterID(), fsm.RoleForeign, authority+"/"+identity) {
+	if a == nil || a.Provider != nil || p.Vouched == 0 || p.ID != fsm.ActorOf(s.ClusterID(), fsm.RoleForeign, authority+"/"+identity) {
 		return fmt.Errorf("%w: the cluster does not trust authority %s", ErrUnauthenticated, authority)
 	}
 	if p.Vouched != a.Since {

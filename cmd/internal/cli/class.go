@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -127,7 +128,7 @@ func classUpdate(e *Env) *cobra.Command {
 			return err
 		}
 		if dryRun {
-			return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Class: class})
+			return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Class: class}, &vaultpb.ReplayUsesRequest{Change: &vaultpb.ReplayUsesRequest_Class{Class: &vaultpb.UpdateClassRequest{Class: class}}})
 		}
 		if err := confirmRaise(e, cmd, c, class); err != nil {
 			return err
@@ -156,16 +157,16 @@ func confirmRaise(e *Env, cmd *cobra.Command, c *client.Client, class *vaultpb.C
 	if len(raised) == 0 {
 		return nil
 	}
-	return e.confirm(cmd.Context(), fmt.Sprintf("Of class %s this is raised: %s. This release cannot lower it again, and %d keys are of the class. The least wait before a destruction would be %s.",
+	return e.confirm(cmd.Context(), fmt.Sprintf("Of class %s this is raised: %s. Lowering it again needs approval, and %d keys are of the class. The least wait before a destruction would be %s.",
 		class.GetName(), strings.Join(raised, ", "), class.GetKeys(), span(class.GetMinDestroyWait().AsDuration()).short()))
 }
 
 func dryRunFlag(c *cobra.Command, dryRun *bool) {
-	c.Flags().BoolVar(dryRun, "dry-run", false, "only say what it would raise, lower and break, and what would follow at once; exit 5 if it needs approval, 1 if it would break keys")
+	c.Flags().BoolVar(dryRun, "dry-run", false, "only say what it would raise, lower and break, and what would follow at once, and which uses of the last days it would have stopped; exit 5 if it needs approval, 1 if it would break keys")
 }
 
 // checkClass prints the verdict, and fails as the change itself would.
-func checkClass(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.CheckClassRequest) error {
+func checkClass(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.CheckClassRequest, past *vaultpb.ReplayUsesRequest) error {
 	reply, err := c.CheckClass(cmd.Context(), q)
 	if err != nil {
 		return err
@@ -173,10 +174,13 @@ func checkClass(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.CheckCl
 	if err := e.Print(reply); err != nil {
 		return err
 	}
+	if len(reply.GetRaised()) > 0 && len(reply.GetBreaks()) == 0 {
+		sayUsers(cmd.Context(), e, c, trial{}, time.Minute, past, "would have needed approval, or been refused")
+	}
 	guarded := slices.DeleteFunc(slices.Clone(reply.GetLowered()), fsm.Loosens)
 	switch {
 	case len(guarded) > 0:
-		return kind.New(kind.NeedsApproval, strings.Join(guarded, ", ")+" would be lower: that needs approval, which this release cannot collect", nil)
+		return kind.New(kind.NeedsApproval, strings.Join(guarded, ", ")+" would be lower: that needs approval", nil)
 	case len(reply.GetBreaks()) > 0:
 		return kind.New(kind.Conflict, "keys stand against it: rotate or destroy what is listed under breaks first", nil)
 	case len(reply.GetLowered()) > 0:
@@ -201,7 +205,7 @@ func (f *controlFlags) add(c *cobra.Command) {
 	s := c.Flags()
 	s.StringVar(&f.file, "file", "", "the class as YAML or JSON, in the form that get prints; - for stdin")
 	s.StringSliceVar(&f.algorithms, "algorithm", nil, "allow only these; repeatable; empty: all")
-	s.StringArrayVar(&f.approvals, "approval", nil, "`rule`, repeatable: operation:quorum[:group+group]; refused until a later release can collect approvals; operations: "+strings.Join(fsm.ApprovalOperations(), ", "))
+	s.StringArrayVar(&f.approvals, "approval", nil, "`rule`, repeatable: operation:quorum[:group+group]; without a group custodians approve; operations: "+strings.Join(fsm.ApprovalOperations(true), ", "))
 	s.SetNormalizeFunc(formerNames)
 	s.AddFlagSet(controls(&vaultpb.Class{Budget: &vaultpb.Budget{}}))
 	complete(c, "algorithm", algorithms()...)
@@ -232,7 +236,7 @@ func controls(c *vaultpb.Class) *pflag.FlagSet {
 	s.Uint64Var(&c.Budget.Bytes, "limit-bytes", c.GetBudget().GetBytes(), "usage limit: bytes processed with a key in each --limit-period; 0: none")
 	s.Var(period{&c.Budget.Period}, "limit-period", "of the usage limit, for example 1d")
 	s.Var(period{&c.MinDestroyWait}, "min-destroy-wait", "least time from scheduling a destruction to doing it, for example 30d")
-	s.BoolVar(&c.Mfa, "mfa", c.GetMfa(), "whoever changes a key of it must have shown a second factor; refused until there are some, in a later release")
+	s.BoolVar(&c.Mfa, "mfa", c.GetMfa(), "whoever changes or exports a key of it must have shown a second factor")
 	s.StringVar(&c.Lease, "lease", c.GetLease(), "strict, leased or available")
 	s.StringVar(&c.UsageLog, "usage-log", c.GetUsageLog(), "forwarded (to syslog), durable or buffered")
 	s.BoolVar(&c.Exact, "exact", c.GetExact(), "commit every use before it is done, so that counts are exact")

@@ -63,6 +63,15 @@ func remains(ctx context.Context, c *client.Client, revoked *vaultpb.RevokeCerti
 			lines = append(lines, fmt.Sprintf("the rule of authority %s, and the CAs it trusts (conclave pki trusted)", a.GetName()))
 		}
 	}
+	grants, err := allGrants(ctx, c, &vaultpb.ListGrantsRequest{PageSize: maxPage})
+	if err != nil {
+		return lines, err
+	}
+	for _, g := range grants.GetItems() {
+		if !g.GetDeny() && slices.Contains(d.reached, g.GetMadeWith()) {
+			lines = append(lines, fmt.Sprintf("a grant for %s on %s (conclave grants remove %s)", g.GetWho(), g.GetPath(), g.GetId()))
+		}
+	}
 	nodes, err := c.ListNodes(ctx, &vaultpb.ListNodesRequest{})
 	for _, n := range nodes.GetItems() {
 		if slices.Contains(d.reached, n.GetInvitedWith()) && !n.GetInRoster() {

@@ -40,6 +40,7 @@ type Env struct {
 	deps    Deps
 	flags   globals
 	started bool
+	session bool            // the caller is who has logged in
 	args    []string        // of the command that was reached
 	loud    func()          // ends the quiet that the first Prompt began; nil: there was none
 	ctx     context.Context // of that command: a prompt or an input ends with it
@@ -99,10 +100,17 @@ func (e *Env) HasToken() bool {
 	return e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE") != "" || e.Getenv("CONCLAVE_TOKEN") != ""
 }
 
-// LoadToken puts that token into a configuration, if there is one.
+// LoadToken puts that token into a configuration; for who has neither token nor certificate, the session of his login.
 func (e *Env) LoadToken(cfg *client.Config) error {
 	cfg.APIToken = strings.TrimSpace(e.Getenv("CONCLAVE_TOKEN"))
-	if file := e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE"); file != "" {
+	file := e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE")
+	if file == "" && cfg.APIToken == "" && len(cfg.Certificate.Certificate) == 0 {
+		session := sessionFile(e, cfg.CACert)
+		if _, err := os.Stat(session); err == nil {
+			file, e.session = session, true
+		}
+	}
+	if file != "" {
 		if err := cfg.LoadToken(file); err != nil {
 			return badArgument(err.Error(), "")
 		}

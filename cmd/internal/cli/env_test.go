@@ -59,7 +59,7 @@ func TestCommandsOfOtherPackagesStandInTheSameFrame(t *testing.T) {
 		"several lines": {fails(errors.Join(errors.New("a"), errors.New("b"))), []string{"extra"},
 			outcome{1, "", "conclave: extra: a; b\n"}},
 		"kind": {fails(kind.New(kind.NeedsApproval, "two officers", nil)), []string{"extra"},
-			outcome{5, "", "conclave: extra: two officers\n  try: ask a security officer: this release cannot collect approvals\n"}},
+			outcome{5, "", "conclave: extra: two officers\n  try: conclave approval list   (shows who approves what)\n"}},
 		"hint of its own": {fails(kind.New(kind.Ceremony, "closed", map[string]string{"try": "conclave ceremony status x"})), []string{"extra"},
 			outcome{1, "", "conclave: extra: closed\n  try: conclave ceremony status x\n"}},
 		"usage": {fails(nil), []string{"extra", "x"},

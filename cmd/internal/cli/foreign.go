@@ -78,6 +78,7 @@ The match can also be dns:{name}.svc.example, email:{name}@example.com or cn:{na
 	c.Flags().Var(period{&a.MaxLife}, "max-life", "longest life of a client's certificate; without it 25h, at most 31d: the cluster does not hear what the authority revokes")
 	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
 	c.Flags().StringVar(&try, "try", "", "show what the rule makes of the certificate in this `file`, and record nothing")
+	returningFlag(c, req)
 	required(c, "ca", "match", "identity")
 	e.asksFirst(c)
 	return c
@@ -88,7 +89,7 @@ func overlapping(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthori
 	was := slices.IndexFunc(there, func(a *vaultpb.ForeignAuthority) bool { return a.GetName() == next.GetName() })
 	var rules []string
 	for _, a := range there {
-		if a.GetName() != next.GetName() && foreign.Overlap(ruleOf(a), ruleOf(next)) && (was < 0 || !foreign.Overlap(ruleOf(a), ruleOf(there[was]))) {
+		if a.GetName() != next.GetName() && a.GetProvider() == nil && foreign.Overlap(ruleOf(a), ruleOf(next)) && (was < 0 || !foreign.Overlap(ruleOf(a), ruleOf(there[was]))) {
 			rules = append(rules, fmt.Sprintf("%s (%s)", a.GetName(), a.GetMatch()))
 		}
 	}
@@ -162,7 +163,7 @@ func pkiDistrust(e *Env) *cobra.Command {
 	req := &vaultpb.DistrustAuthorityRequest{}
 	c := &cobra.Command{
 		Use: "distrust NAME", Short: "Stop accepting the certificates of another authority", Args: cobra.ExactArgs(1),
-		Long: `When this returns, no node answers the authority's clients any more. Keys may still name them in their labels, so do not give the name to another authority.`,
+		Long: `When this returns, no node answers the authority's clients any more. Their grants end. Keys may still name them in their labels, so the name is given again only with --returning.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if err := e.confirm(cmd.Context(), "Every client of authority "+args[0]+" is shut out at once. Who is denied is forgotten: deny them again if you trust it again."); err != nil {
 				return err
@@ -228,6 +229,7 @@ func pkiTrusted(e *Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() != nil }) // conclave provider list
 			return e.showItems(message(reply.ProtoReflect()), trustedTable)
 		}),
 	}

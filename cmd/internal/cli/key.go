@@ -57,6 +57,9 @@ func keyState(o object) any {
 	if o.get("held") == true {
 		state = "held"
 	}
+	if text(o.get("lockdown")) != "" {
+		state = "locked down"
+	}
 	versions, _ := o.get("versions").([]any)
 	all := []string{state}
 	for _, concern := range []struct {
@@ -364,7 +367,8 @@ func keySetClass(e *Env) *cobra.Command {
 		ValidArgsFunction: e.completing(keyThenClass),
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if dryRun {
-				return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}})
+				return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}},
+					&vaultpb.ReplayUsesRequest{Key: args[0], Change: &vaultpb.ReplayUsesRequest_KeyClass{KeyClass: &vaultpb.SetKeyClassRequest{Name: args[0], Class: args[1]}}})
 			}
 			req.Name, req.Class, req.RequestId = args[0], args[1], e.flags.requestID
 			return e.show(c.SetKeyClass(cmd.Context(), req))
@@ -379,7 +383,7 @@ func keySetClass(e *Env) *cobra.Command {
 func listFilter(e *Env, c *cobra.Command, q *vaultpb.ListKeysRequest) {
 	s := c.Flags()
 	s.StringVar(&q.Prefix, "prefix", "", "only names that begin with this")
-	s.StringSliceVar(&q.States, "state", nil, "only keys whose primary version is in one of these states, or any version if it is compromised or to be destroyed; without it all but destroyed ones")
+	s.StringSliceVar(&q.States, "state", nil, "only keys whose primary version is in one of these states, or any version if it is pre-active, active, compromised or to be destroyed; without it all but destroyed ones")
 	s.StringSliceVar(&q.Classes, "class", nil, "only keys of these classes")
 	s.StringSliceVar(&q.Algorithms, "algorithm", nil, "only keys for these algorithms")
 	s.StringArrayVar(&q.Labels, "label", nil, "`name or name=value`, repeatable: only keys with all of these")

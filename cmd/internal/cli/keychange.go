@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -63,6 +64,7 @@ func keyChange(e *Env, ch change) *cobra.Command {
 			}
 		}
 		if what := lasting(req); what != "" {
+			sayUsers(cmd.Context(), e, c, trial{}, 2*time.Second, &vaultpb.ReplayUsesRequest{Key: name}, "were made with this key")
 			if err := e.confirm(cmd.Context(), what); err != nil {
 				return err
 			}
@@ -150,7 +152,7 @@ func whatStops(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyRequ
 	if len(stops) == 0 {
 		return "", nil
 	}
-	kept := "what they encrypted or authenticated stays readable for administrators who give a reason, which is logged (--reason)"
+	kept := "what they encrypted or authenticated stays readable for administrators and whom a grant of key.exception allows, with a reason that is logged (--reason)"
 	if hsm.Algorithm(k.GetAlgorithm()).Family() == hsm.FamilySign {
 		kept = "signatures still verify, with a warning: old ones, and those of a thief"
 		if k.GetPublicOnly() {

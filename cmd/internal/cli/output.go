@@ -403,6 +403,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if try := metadata[kind.MetaTry]; try != "" {
 		return try
 	}
+	if id := metadata[kind.MetaRequest]; id != "" {
+		return fmt.Sprintf("an approver gives: conclave request approve %s; you then: conclave request wait %[1]s", id)
+	}
 	sealed := kind.Of(err) == kind.Sealed // nothing was done, and no repetition helps before custodians came
 	if id := metadata[client.MetaRequestID]; id != "" && !sealed {
 		return fmt.Sprintf("the same command with --request-id %s: it waits for the first one, and does nothing twice", id)
@@ -412,11 +415,14 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
-		case "node", "class", "pki", "token":
+		case "node", "class", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider":
 			return group.CommandPath() + " list"
 		case "ceremony": // there has been none
 			return ""
 		}
+	}
+	if kind.Of(err) == kind.Unauthenticated && (e.session || cmd.Name() == "login") {
+		return "conclave login"
 	}
 	if kind.Of(err) == kind.Unauthenticated && e.HasToken() {
 		return "you called with an API token (CONCLAVE_TOKEN_FILE, CONCLAVE_TOKEN); an administrator sees its terms with: conclave token list -o wide"
@@ -432,7 +438,7 @@ var remedies = map[kind.Kind]string{
 	kind.NotFound:        "conclave key list",
 	kind.AlreadyExists:   "another name: names are never reused, not even after a destruction",
 	kind.Unauthenticated: "check CONCLAVE_CERT and CONCLAVE_KEY; an administrator issues a certificate with: conclave pki issue --role user --name HOLDER",
-	kind.NeedsApproval:   "ask a security officer: this release cannot collect approvals",
+	kind.NeedsApproval:   "conclave approval list   (shows who approves what)",
 	kind.Unavailable:     "conclave status",
 	kind.BarrierPending:  "conclave status",
 	kind.Sealed:          "conclave ceremony unseal --identity FILE",

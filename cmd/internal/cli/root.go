@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto"
 	"fmt"
 	"io"
 	"slices"
@@ -14,7 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// Deps is what the program gives its commands. All fields but Commands and CompletionTime are required.
+// Deps is what the program gives its commands. The streams and Getenv are required.
 type Deps struct {
 	Stdin  io.Reader
 	Stdout io.Writer
@@ -26,6 +27,8 @@ type Deps struct {
 	Now func() time.Time
 	// Commands makes the commands of other packages, which stand beside those of this one. nil: none.
 	Commands func(*Env) []*cobra.Command
+	// Custodian gives a command the flags for a custodian's identity, and returns what opens it; the key is nil if none was given. nil: no command has them.
+	Custodian func(*Env, *cobra.Command) (open func() (name string, key crypto.Signer, wipe func(), err error))
 }
 
 // Root makes the command tree. Its errors are not printed: Run does that, in one place.
@@ -72,6 +75,7 @@ flags of the same name:
   CONCLAVE_KEY     file: its PEM private key
 
 Or you have an API token: CONCLAVE_TOKEN_FILE, or CONCLAVE_TOKEN itself.
+Or you log in with your company's provider: conclave login.
 
 What to do when something happens is in the manual: conclave help TOPIC. The
 topics are below. Load the shell's completion, which knows the names of keys:
@@ -102,6 +106,10 @@ Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
 		nodeCommand(env), pkiCommand(env), tokenCommand(env), agentCommand(env), logCommand(env), usageCommand(env), levelCommand(env), clockCommand(env), watchCommand(env), actionsCommand(env), versionCommand(env),
 	)
 	root.AddCommand(applyCommand(env), exportCommand(env), bulkCommand(env))
+	root.AddCommand(
+		loginCommand(env), logoutCommand(env), providerCommand(env), factorCommand(env), grantCommand(env, false), grantCommand(env, true), grantsCommand(env), rolesCommand(env), groupCommand(env),
+		reviewCommand(env), canICommand(env), whoCanCommand(env), whyCommand(env), approvalCommand(env), requestCommand(env), lockdownCommand(env), incidentCommand(env),
+	)
 	if d.Commands != nil {
 		root.AddCommand(d.Commands(env)...)
 	}

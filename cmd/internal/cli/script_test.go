@@ -3,6 +3,7 @@ package cli_test
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -44,6 +45,9 @@ func TestMain(m *testing.M) {
 			}
 			os.Exit(cli.Run(context.Background(), cli.Deps{
 				Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Commands: ceremonies,
+				Custodian: func(env *cli.Env, c *cobra.Command) func() (string, crypto.Signer, func(), error) {
+					return custody.Approver(env, c)
+				},
 				CompletionTime: completion,
 				Now:            func() time.Time { return time.Now().Add(2 * time.Hour) }, // so that what a test did is 2 h old, however long it takes
 			}, os.Args[1:]))

@@ -346,6 +346,19 @@ func (f *IdentityFlag) Open(env Env) (*Holder, error) {
 	return OpenHolder(f.path, ask)
 }
 
+// Approver gives a command the flags by which a custodian signs requests, and returns what opens his identity. The key is nil if none was given.
+func Approver(env Env, cmd *cobra.Command) func() (name string, key crypto.Signer, wipe func(), err error) {
+	var identity IdentityFlag
+	identity.Register(cmd, "act as the custodian with this identity `file`")
+	return func() (string, crypto.Signer, func(), error) {
+		h, err := identity.Open(env)
+		if h == nil {
+			return "", nil, nil, err
+		}
+		return string(h.Name()), signer{h}, h.Wipe, nil
+	}
+}
+
 // signer is a holder's signing key for a TLS handshake. What TLS signs begins with 64 spaces, and what custodians sign with a length, so neither
 // is ever the other.
 type signer struct{ *Holder }

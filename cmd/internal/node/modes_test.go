@@ -90,14 +90,18 @@ func (w *world) insist(p *process, name fsm.KeyName, a fsm.Action) (fsm.Key, err
 	}
 }
 
-// TestStrictKeysNeedTheLeader: class public-trust answers with what the leader had committed, and on a lost node not at all, lease or not.
+// TestStrictKeysNeedTheLeader: a class like public-trust answers with what the leader had committed, and on a lost node not at all, lease or not.
 func TestStrictKeysNeedTheLeader(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.dev = true
 		first := w.unsealed(3)
-		_, _, err := first.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "root", Class: fsm.ClassPublicTrust, Algorithm: hsm.HMACSHA256})
+		strict, _ := first.vault.Control.State().Classes().Get(fsm.ClassPublicTrust)
+		strict.Name, strict.Approvals = "strict", nil
+		_, err := first.vault.Control.Order(w.ctx(), w.admin, request(), fsm.CreateClass{Class: strict})
 		w.must(err)
-		// A MAC cannot be made, because that needs approvals; that one does not verify is an answer, too, and the device's.
+		_, _, err = first.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "root", Class: strict.Name, Algorithm: hsm.HMACSHA256})
+		w.must(err)
+		// That a MAC does not verify is an answer, too, and the device's.
 		asks := func(p *process) error {
 			_, valid, err := p.vault.Crypto.VerifyMAC(w.ctx(), w.admin, "root", 0, message(1).Message, make([]byte, 32), "")
 			if valid {

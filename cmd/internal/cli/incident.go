@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func lockdownCommand(e *Env) *cobra.Command {
+	c := &cobra.Command{Use: "lockdown", Short: "Suspend all keys of a class, a label or an owner with one order"}
+	columns := []column{at("keys"), at("since"), {"BY", who("by")}, at("reason")}
+	c.AddCommand(
+		lockdownOrder(e, "start", "Suspend them, later ones too; no node uses one when this returns", (*client.Client).StartLockdown),
+		lockdownOrder(e, "lift", "End a lockdown, with approval; each key is as it was", (*client.Client).LiftLockdown),
+		&cobra.Command{
+			Use: "list", Short: "List the lockdowns in force", Args: cobra.NoArgs,
+			RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+				reply, err := c.ListLockdowns(cmd.Context(), &vaultpb.ListLockdownsRequest{})
+				if err != nil {
+					return err
+				}
+				return e.showItems(message(reply.ProtoReflect()), layout{columns, columns})
+			}),
+		})
+	return c
+}
+
+func lockdownOrder(e *Env, verb, short string, order func(*client.Client, context.Context, *vaultpb.LockdownRequest, ...grpc.CallOption) (*vaultpb.OrderReply, error)) *cobra.Command {
+	req := &vaultpb.LockdownRequest{}
+	c := &cobra.Command{
+		Use: verb + " --class NAME|--label NAME=VALUE|--owner WHO --reason TEXT", Short: short, Args: cobra.NoArgs,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if verb == "start" {
+				if err := e.confirm(cmd.Context(), "Every key of "+req.GetClass()+req.GetLabel()+req.GetOwner()+" stops at once. The way back needs approval."); err != nil {
+					return err
+				}
+			}
+			req.RequestId = e.flags.requestID
+			return e.show(order(c, cmd.Context(), req))
+		}),
+	}
+	c.Flags().StringVar(&req.Class, "class", "", "the keys of this class")
+	c.Flags().StringVar(&req.Label, "label", "", "the keys with this `name=value`; users=bob is every key that names bob")
+	c.Flags().StringVar(&req.Owner, "owner", "", "the keys that he made: bob, administrator/ada")
+	c.MarkFlagsOneRequired("class", "label", "owner")
+	c.MarkFlagsMutuallyExclusive("class", "label", "owner")
+	e.completeFlag(c, "class", classNames)
+	whyFlag(c, &req.Reason, true)
+	if verb == "start" {
+		e.asksFirst(c)
+	}
+	return c
+}
+
+// incident is the work after a key may have been stolen.
+type incident struct {
+	env      *Env
+	client   *client.Client
+	key      *vaultpb.Key
+	reason   string
+	occurred *timestamppb.Timestamp
+	steps    []any
+}
+
+func incidentCommand(e *Env) *cobra.Command {
+	var back trial
+	var reason, occurred string
+	c := keyArg(e, "incident", "A key may be stolen: see what used it; suspend, record, rotate, rewrap", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		in := &incident{env: e, client: c, reason: reason}
+		if in.occurred, err = parseTime("occurred", occurred); err != nil {
+			return err
+		}
+		if e.flags.requestID != "" {
+			return badArgument("--request-id repeats one request, and this makes several", "")
+		}
+		return in.run(cmd.Context(), name, back)
+	})
+	c.Long = `Without --reason this changes nothing. It shows who used the key and where, who can use it, and the steps.
+
+With --reason it takes the steps, and asks before each: it suspends the key, records every version as compromised, and makes a new one. Answer no after the first if it is only a suspicion. With -o json the answer is the record for your files; the lifecycle log has each step. See conclave help stolen-key.`
+	c.Flags().StringVar(&reason, "reason", "", "what happened, for the log; it takes the steps")
+	c.Flags().Var(instant{&occurred}, "occurred", "when it is believed to have happened, as RFC 3339 `time`; without it: now")
+	back.sinceFlag(c)
+	e.asksFirst(c)
+	return c
+}
+
+// run suspends before it reads the logs, which may take long.
+func (in *incident) run(ctx context.Context, name string, back trial) error {
+	reply, err := in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	in.key = reply.GetKey()
+	err = in.step(ctx, "suspend", in.has("active", "deactivated") && in.key.GetState() != "suspended", "key suspend "+name+" --reason TEXT", "Key "+name+" stops on every node; conclave key resume undoes it.",
+		in.change(ctx, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: in.reason}))
+	if err != nil {
+		return err
+	}
+	record := in.survey(ctx, back)
+	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
+	err = in.step(ctx, "record", in.has("pre-active", "active", "suspended", "deactivated"), "key revoke "+name+" --reason key-compromise", lasting(revoke), in.change(ctx, revoke))
+	if err == nil && !in.key.GetPublicOnly() {
+		err = in.step(ctx, "rotate", true, "key rotate "+name, "A new version of "+name+" takes over, for everybody who can use the key: deny the thief first.", func() (*vaultpb.KeyReply, error) {
+			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
+		})
+	}
+	last := object{{"step", "publish"}, {"state", "yours"}, {"command", "conclave key public " + name}}
+	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilyCipher {
+		last = object{{"step", "rewrap"}, {"state", "yours"}, {"command", "conclave rewrap " + name + " --reason TEXT --in FILE --out FILE"}}
+	}
+	record = record.with("steps", append(in.steps, last))
+	if in.env.structured() {
+		return errors.Join(err, in.env.Print(record))
+	}
+	columns := columnsOf("step", "state", "command")
+	return errors.Join(err, in.env.showItems(object{{"items", record.get("steps")}}, layout{columns, columns}))
+}
+
+func (in *incident) has(states ...string) bool {
+	return slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return slices.Contains(states, v.GetState()) })
+}
+
+func (in *incident) change(ctx context.Context, req *vaultpb.ChangeKeyRequest) func() (*vaultpb.KeyReply, error) {
+	req.Name = in.key.GetName()
+	return func() (*vaultpb.KeyReply, error) { return in.client.ChangeKey(ctx, req) }
+}
+
+// step does one thing if it is needed and there is a reason, and notes how it stands.
+func (in *incident) step(ctx context.Context, name string, needed bool, command, what string, do func() (*vaultpb.KeyReply, error)) (err error) {
+	state := "to do"
+	defer func() {
+		in.steps = append(in.steps, object{{"step", name}, {"state", state}, {"command", "conclave " + command}})
+	}()
+	if !needed {
+		state = "not needed"
+	}
+	if !needed || in.reason == "" {
+		return nil
+	}
+	if err := in.env.decide(ctx, what); err != nil {
+		return err
+	}
+	reply, err := do()
+	if kind.Of(err) == kind.KeyState && name == "suspend" { // nothing of it is in use
+		state = "not needed"
+		return nil
+	} else if err != nil {
+		return err
+	}
+	in.key, state = reply.GetKey(), "done"
+	if same := reply.GetSamePrivateKey(); len(same) > 0 {
+		in.env.say("warning: the same key is here as %s, too, where it still counts: revoke that as well", strings.Join(same, ", "))
+	}
+	return nil
+}
+
+// survey finds who used the key and who can, and shows it to a person at once. What the caller may not read is said, and stops nothing.
+func (in *incident) survey(ctx context.Context, back trial) object {
+	name := in.key.GetName()
+	record := object{{"key", name}, {"reason", in.reason}, {"time", time.Now().UTC().Truncate(time.Second)}}
+	part := func(member, title string, table layout, reply proto.Message, err error) {
+		if err != nil {
+			in.env.say("warning: %s is not known: %s", title, oneLine(err.Error()))
+			return
+		}
+		items := message(reply.ProtoReflect()).get("items")
+		if record = record.with(member, items); !in.env.structured() {
+			rows, _ := rowsOf(items)
+			_ = in.env.write(strings.ToUpper(title[:1]) + title[1:] + ":\n" + in.env.look().table(table).add(rows) + "\n") // the last table meets the same error
+		}
+	}
+	uses, err := back.uses(ctx, in.env, in.client, &vaultpb.ReplayUsesRequest{Key: name})
+	part("uses", "who used it since "+cmp.Or(back.since, lastDays+" ago"), usedTable, uses, err)
+	action := cmp.Or(map[hsm.Family]string{hsm.FamilySign: "sign", hsm.FamilyMAC: "mac", hsm.FamilyAgree: "derive", hsm.FamilyDecapsulate: "decapsulate"}[hsm.Algorithm(in.key.GetAlgorithm()).Family()], "decrypt")
+	holders, err := in.client.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: action, Path: name})
+	part("can", "who can "+action, holderTable, holders, err)
+	return record
+}

@@ -1,0 +1,304 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/login"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/oidc"
+	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// sessionFile is where login keeps the session with the cluster of a CA certificate; empty if there is no home.
+func sessionFile(e *Env, ca []byte) string {
+	dir := e.Getenv("XDG_STATE_HOME")
+	if home := e.Getenv("HOME"); dir == "" && home != "" {
+		dir = filepath.Join(home, ".local", "state")
+	}
+	trusted, err := pki.ParseTrusted(ca)
+	if err != nil || dir == "" {
+		return ""
+	}
+	cluster, err := trusted.Cluster()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(dir, "conclave", "session-"+url.PathEscape(cluster))
+}
+
+type loginFlags struct {
+	jwt, out        string
+	browser, factor bool
+	port            int
+}
+
+func loginCommand(e *Env) *cobra.Command {
+	var f loginFlags
+	c := &cobra.Command{
+		Use: "login [PROVIDER]", Short: "Log in with your company's provider of OpenID Connect", Args: cobra.MaximumNArgs(1),
+		Long: `Log in, and keep the session in a file that only you can read, below $XDG_STATE_HOME (~/.local/state). Commands use it when they are given neither a certificate nor a token.
+
+A program that has a JWT already, such as a pod of Kubernetes, gives it with --jwt-file. See conclave help login.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.login(cmd.Context(), e, strings.Join(args, ""))
+		},
+	}
+	c.Flags().StringVar(&f.jwt, "jwt-file", "", "`file` with a token of the provider; - for stdin")
+	c.Flags().StringVar(&f.out, "file", "", "keep the session in this `file`, for CONCLAVE_TOKEN_FILE")
+	c.Flags().BoolVar(&f.browser, "browser", false, "use a browser on this machine ($BROWSER), and no device code")
+	c.Flags().IntVar(&f.port, "port", 0, "on 127.0.0.1 that the browser comes back to, if the provider wants a fixed one")
+	c.Flags().BoolVar(&f.factor, "factor", false, "have the provider ask you anew, so that its second factor counts for the next five minutes")
+	c.MarkFlagsMutuallyExclusive("jwt-file", "browser")
+	c.MarkFlagsMutuallyExclusive("jwt-file", "factor")
+	return c
+}
+
+func (f loginFlags) login(ctx context.Context, e *Env, provider string) error {
+	cfg, err := e.configOf("", "")
+	if err != nil {
+		return err
+	}
+	file := cmp.Or(f.out, sessionFile(e, cfg.CACert))
+	if file == "" {
+		return badArgument("neither HOME nor XDG_STATE_HOME is set, so there is no place for the session", "--file FILE")
+	}
+	if old, err := os.ReadFile(file); err == nil && len(old) > 0 && !warrant.LooksLikeToken(string(old)) {
+		return badArgument(file+" holds something else than a session, and is not overwritten", "another --file")
+	}
+	c, err := client.New(cfg)
+	if err != nil {
+		return badArgument(err.Error(), "")
+	}
+	defer c.Close()
+	token, reply, err := c.NewSession(ctx, provider, func(secret [32]byte) (string, error) { return f.token(ctx, e, c, provider, secret) })
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	if err := wholefile.Write(file, func(w io.Writer) error { _, err := io.WriteString(w, token+"\n"); return err }); err != nil {
+		return notWritten(file, err)
+	}
+	if _, _, cert, _ := e.Credentials(); f.out == "" && (cert != "" || e.HasToken()) {
+		e.say("warning: your environment names a certificate or a token, and commands take that before the session")
+	}
+	session := message(reply.GetSession().ProtoReflect())
+	return e.Print(object{
+		{"who", session.get("name")}, {"groups", session.get("groups")}, {"until", session.get("not_after")}, {"factor_until", session.get("factor_until")}, {"id", session.get("id")}, {"file", file},
+	})
+}
+
+// token is the provider's word for who logs in.
+func (f loginFlags) token(ctx context.Context, e *Env, c *client.Client, provider string, secret [32]byte) (string, error) {
+	if f.jwt != "" {
+		jwt, err := e.readInput(f.jwt, 32<<10, "")
+		return strings.TrimSpace(string(jwt)), err
+	}
+	p, err := c.GetProvider(ctx, &vaultpb.GetProviderRequest{Name: provider})
+	if err != nil {
+		return "", err
+	}
+	flow := login.Flow{Issuer: p.GetIssuer(), ClientID: p.GetClientId(), Scopes: p.GetScopes(), Nonce: oidc.Nonce(secret), Fresh: f.factor, ACR: p.GetFactorAcr(), Port: f.port, Say: e.say}
+	if flow.Client, err = oidc.HTTPClient(p.GetCertificates()); err != nil {
+		return "", err
+	}
+	if f.browser {
+		flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
+	}
+	return flow.Token(ctx)
+}
+
+// browse starts a browser if it can. The person has been told the address anyway.
+func browse(program, address string) {
+	if program == "" && runtime.GOOS == "darwin" {
+		program = "open"
+	}
+	if browser := exec.Command(cmp.Or(program, "xdg-open"), address); strings.HasPrefix(address, "https://") && browser.Start() == nil {
+		go func() { _ = browser.Wait() }()
+	}
+}
+
+func logoutCommand(e *Env) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "logout", Short: "End your session on every node, and remove its file", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := e.configOf("", "")
+			if err != nil {
+				return err
+			}
+			file = cmp.Or(file, sessionFile(e, cfg.CACert))
+			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+				e.say("you are not logged in")
+				return nil
+			}
+			if err := cfg.LoadToken(file); err != nil {
+				return badArgument(err.Error(), "")
+			}
+			c, err := client.New(cfg)
+			if err != nil {
+				return badArgument(err.Error(), "")
+			}
+			defer c.Close()
+			id, _ := warrant.TokenKey(cfg.APIToken)
+			if _, err := c.RevokeToken(cmd.Context(), &vaultpb.RevokeTokenRequest{Id: id, Reason: "logout"}); err != nil && kind.Of(err) != kind.Unauthenticated {
+				return err // the file stays, to try again with
+			}
+			e.say("logged out")
+			return os.Remove(file)
+		},
+	}
+	c.Flags().StringVar(&file, "file", "", "of the session, as login had it")
+	return c
+}
+
+func providerCommand(e *Env) *cobra.Command {
+	c := &cobra.Command{Use: "provider", Short: "Issuers of OpenID Connect or of other JWTs, whose people can log in"}
+	remove, deny := pkiDistrust(e), pkiDeny(e) // a provider is a foreign authority
+	remove.Use, remove.Short = "remove NAME", "End all its sessions and logins, and the grants of its people"
+	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "End somebody's sessions, and refuse his logins"
+	deny.Flags().Lookup("serial").Hidden = true
+	c.AddCommand(providerAdd(e), remove, deny, &cobra.Command{
+		Use: "list", Short: "List the providers, with who is denied", Args: cobra.NoArgs,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListTrusted(cmd.Context(), &vaultpb.ListTrustedRequest{})
+			if err != nil {
+				return err
+			}
+			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() == nil })
+			of := func(name string) column {
+				return column{strings.ToUpper(name), func(o object) any { p, _ := o.get("provider").(object); return p.get(name) }}
+			}
+			brief := []column{at("name"), of("issuer"), of("audience"), at("denied")}
+			return e.showItems(message(reply.ProtoReflect()), layout{brief, append(slices.Clone(brief), of("identity_claim"), of("groups_claim"), of("require"), at("max_life"), at("since"))})
+		}),
+	})
+	return c
+}
+
+func providerAdd(e *Env) *cobra.Command {
+	p := &vaultpb.Provider{}
+	req := &vaultpb.TrustAuthorityRequest{Authority: &vaultpb.ForeignAuthority{Provider: p}}
+	var ca string
+	var require []string
+	c := &cobra.Command{
+		Use: "add NAME --issuer URL --audience CLIENT", Short: "Let the people of a provider log in; one of that name is replaced", Args: cobra.ExactArgs(1),
+		Long: `Let the people of a provider log in. They have no right until a grant names them, as NAME/IDENTITY or @NAME/GROUP. The node that you call asks the issuer for its keys first. Replacing a provider ends its sessions.
+
+  conclave provider add corp --issuer https://id.example.com --audience conclave --identity-claim email --groups-claim groups --scope email
+
+A claim inside another is written with a slash: kubernetes.io/namespace.`,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+			if p.Require, err = splitPairs("require", require); err != nil {
+				return err
+			}
+			if ca != "" {
+				all, err := readCertificates(ca)
+				if err != nil {
+					return err
+				}
+				for _, one := range all {
+					req.Authority.Certificates = append(req.Authority.Certificates, one.Raw)
+				}
+			}
+			req.Authority.Name, req.RequestId = args[0], e.flags.requestID
+			return e.show(c.TrustAuthority(cmd.Context(), req))
+		}),
+	}
+	s := c.Flags()
+	s.StringVar(&p.Issuer, "issuer", "", "https `URL`, as its tokens have it in iss")
+	s.StringVar(&p.Audience, "audience", "", "that tokens must name; for people the `client` id of Conclave at the provider")
+	s.StringVar(&ca, "ca", "", "`file` with the CA of the provider's server; without it the system's")
+	s.StringSliceVar(&p.Scopes, "scope", nil, "that a login asks for beside openid; repeatable")
+	s.StringVar(&p.SubjectClaim, "subject-claim", "", "`claim` that is never given to another person; without it sub")
+	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` by which grants and logs call him; without it sub")
+	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` with his groups")
+	s.StringArrayVar(&require, "require", nil, "`claim=value` that every token must have; repeatable")
+	s.StringSliceVar(&p.FactorAmr, "factor-amr", nil, "values of amr that mean a second factor; without these and --factor-acr: mfa")
+	s.StringSliceVar(&p.FactorAcr, "factor-acr", nil, "values of acr that mean a second factor")
+	s.Var(period{&req.Authority.MaxLife}, "max-life", "of a session; without it 8h")
+	s.StringVar(&req.Reason, "reason", "", "why, for the log")
+	returningFlag(c, req)
+	required(c, "issuer", "audience")
+	return c
+}
+
+func returningFlag(c *cobra.Command, req *vaultpb.TrustAuthorityRequest) {
+	c.Flags().BoolVar(&req.Returning, "returning", false, "it is the one that had this name before: labels that still name its people count again")
+}
+
+func factorCommand(e *Env) *cobra.Command {
+	c := &cobra.Command{Use: "factor", Short: "Your second factor: a device that shows codes (TOTP)"}
+	c.AddCommand(factorVerify(e), factorReset(e), &cobra.Command{
+		Use: "enrol", Aliases: []string{"enroll"}, Short: "Get the secret for your device; it counts from its first code on", Args: cobra.NoArgs,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.EnrolFactor(cmd.Context(), &vaultpb.EnrolFactorRequest{})
+			if err != nil {
+				return err
+			}
+			uri, err := url.Parse(reply.GetUri())
+			if err != nil {
+				return errors.New("the node's answer is no otpauth URI")
+			}
+			e.say("Put the secret into your authenticator; it is shown this once. Then: conclave factor verify")
+			return e.Print(object{{"secret", uri.Query().Get("secret")}, {"uri", reply.GetUri()}})
+		}),
+	})
+	return c
+}
+
+func factorVerify(e *Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "verify", Short: "Show a code, on the terminal or on stdin; it counts for five minutes on every node", Args: cobra.NoArgs,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
+			var code []byte
+			if e.person() {
+				code, err = e.Prompt(cmd.Context(), "Code: ")
+			} else {
+				code, err = e.readInput(standardStream, 64, "")
+			}
+			if err != nil {
+				return err
+			}
+			return e.show(c.VerifyFactor(cmd.Context(), &vaultpb.VerifyFactorRequest{Code: strings.Join(strings.Fields(string(code)), "")}))
+		}),
+	}
+}
+
+func factorReset(e *Env) *cobra.Command {
+	req := &vaultpb.ResetFactorRequest{}
+	c := &cobra.Command{
+		Use: "reset [WHO] --reason TEXT", Short: "Forget a lost device, yours or somebody's; it needs approval", Args: cobra.MaximumNArgs(1),
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.Who, req.RequestId = strings.Join(args, ""), e.flags.requestID
+			return e.show(c.ResetFactor(cmd.Context(), req))
+		}),
+	}
+	whyFlag(c, &req.Reason, true)
+	return c
+}
+
+func whyFlag(c *cobra.Command, reason *string, needed bool) {
+	c.Flags().StringVar(reason, "reason", "", "why, for the log")
+	if needed {
+		required(c, "reason")
+	}
+}

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+func approvalCommand(e *Env) *cobra.Command {
+	c := &cobra.Command{Use: "approval", Short: "What needs a second person, in the whole cluster"}
+	req := &vaultpb.RequireApprovalRequest{Rule: &vaultpb.Approval{}}
+	require := &cobra.Command{
+		Use: "require OPERATION QUORUM [GROUP...]", Short: "Demand approvals for an operation; a quorum of 0 removes the rule", Args: cobra.MinimumNArgs(2),
+		Long: `Demand that so many members of these groups approve an operation; without a group, custodians. Lowering a rule needs the approval that it demands. A class demands more for its keys: conclave class update --approval.
+
+Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave actions -o wide shows what each covers.`,
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return fsm.ApprovalOperations(false), cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			quorum, err := strconv.ParseUint(args[1], 10, 32)
+			if err != nil {
+				return badArgument(fmt.Sprintf("the quorum %q is no number", args[1]), "")
+			}
+			req.Rule.Operation, req.Rule.Quorum, req.RequestId = args[0], uint32(quorum), e.flags.requestID
+			for _, group := range args[2:] {
+				req.Rule.Groups = append(req.Rule.Groups, strings.TrimPrefix(group, "@"))
+			}
+			return e.show(c.RequireApproval(cmd.Context(), req))
+		}),
+	}
+	whyFlag(require, &req.Reason, false)
+	columns := []column{at("operation"), at("class"), at("quorum"), {"OF", approvingGroups}, as("can approve", "approvers")}
+	c.AddCommand(require, &cobra.Command{
+		Use: "list", Short: "List what the cluster and its classes demand, and how many could approve", Args: cobra.NoArgs,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListApprovals(cmd.Context(), &vaultpb.ListApprovalsRequest{})
+			if err != nil {
+				return err
+			}
+			return e.showItems(message(reply.ProtoReflect()), layout{columns, columns})
+		}),
+	})
+	return c
+}
+
+func approvingGroups(o object) any {
+	if groups, _ := o.get("groups").([]any); len(groups) > 0 {
+		return groups
+	}
+	return fsm.CustodiansGroup
+}
+
+func requestCommand(e *Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "request", Short: "Commands that wait for approval",
+		Long: `A command that needs approval ends with exit code 5, and is kept as a request for 24 hours. Approvers sign it. Then its requester executes it: with conclave request wait, or by giving the same command again. See conclave help four-eyes.`,
+	}
+	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
+	return c
+}
+
+// asApprover is withClient for a command that custodians give too, by their identity.
+func asApprover(e *Env, c *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+	if c.RunE = e.withClient(run); e.deps.Custodian == nil {
+		return c
+	}
+	open := e.deps.Custodian(e, c)
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		name, key, wipe, err := open()
+		if err != nil {
+			return err
+		} else if key == nil {
+			return e.withClient(run)(cmd, args)
+		}
+		defer wipe()
+		conn, err := e.DialAs(cmd.Context(), name, key, func(string) bool { return false })
+		if err != nil {
+			return err
+		}
+		defer conn.(*client.Client).Close()
+		return run(cmd, conn.(*client.Client), args)
+	}
+	return c
+}
+
+func requestIDs(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (ids []string, _ error) {
+	reply, err := c.ListRequests(ctx, &vaultpb.ListRequestsRequest{})
+	for _, r := range reply.GetItems() {
+		ids = append(ids, described(r.GetId(), r.GetAction()))
+	}
+	return ids, err
+}
+
+func requestList(e *Env) *cobra.Command {
+	var pages paging
+	q := &vaultpb.ListRequestsRequest{}
+	brief := []column{at("id"), at("state"), {"BY", who("requester")}, as("expires", "expires_at"), {"COMMAND", func(o object) any {
+		words, _ := o.get("words").([]any)
+		return phrase(append([]any{o.get("action")}, words[:min(1, len(words))]...))
+	}}}
+	c := asApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			return printList(cmd, e, &pages, c.ListRequests, q, layout{brief, columnsOf("id", "state", "requester", "expires_at", "ended_by", "action", "words")})
+		})
+	c.Flags().BoolVar(&q.All, "all", false, "those that have ended, too")
+	pages.flags(c)
+	return c
+}
+
+// inWords is a request for people. What it says of the command comes from the signed bytes, and not from the node's words.
+func inWords(r *vaultpb.ChangeRequest) (string, error) {
+	signed, err := client.Signed(r)
+	if err != nil {
+		return "", err
+	}
+	command, err := fsm.DecodeCommand(signed.Command)
+	if _, unknown := command.(fsm.Ignored); err != nil || unknown {
+		return "", kind.New(kind.Unsupported, "this program cannot read the request's command: take the release that the cluster runs", nil)
+	}
+	var b strings.Builder
+	line := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "%-10s  %s\n", name, quote.Line(value))
+		}
+	}
+	line("request", r.GetId())
+	line("state", strings.TrimSuffix(r.GetState()+": "+r.GetEndReason(), ": "))
+	line("requester", string(fsm.WhoOf(fsm.Actor(signed.Requester))))
+	line("command", fmt.Sprintf("%s (%s)", fsm.ActionOf(command), fsm.DeedOf(command).Does))
+	for _, word := range fsm.Words(command) {
+		line("", word)
+	}
+	line("because", r.GetWhy())
+	for _, q := range r.GetQuorums() {
+		line("needs", q.GetNeeds())
+		line("approved", strings.Join(q.GetHave(), ", "))
+		line("can", strings.Join(q.GetCan(), ", "))
+	}
+	line("expires", r.GetExpiresAt().AsTime().Format(time.RFC3339))
+	return b.String(), nil
+}
+
+func showRequest(e *Env, reply *vaultpb.RequestReply, err error) error {
+	if err != nil {
+		return err
+	}
+	words, err := inWords(reply.GetRequest())
+	if err != nil {
+		return err
+	}
+	return e.PrintText(message(reply.GetRequest().ProtoReflect()).with("index", reply.GetIndex()), words)
+}
+
+func requestShow(e *Env) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show a request's command in words, and who can approve it", Args: cobra.ExactArgs(1), ValidArgsFunction: e.completing(firstArgument(requestIDs))}
+	return asApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
+		return showRequest(e, reply, err)
+	})
+}
+
+func requestDecide(e *Env, approve bool) *cobra.Command {
+	var reason string
+	c := &cobra.Command{Use: "reject ID", Short: "End a request: one approver's no is enough, and its requester withdraws it so", Args: cobra.ExactArgs(1), ValidArgsFunction: e.completing(firstArgument(requestIDs))}
+	if approve {
+		c.Use, c.Short = "approve ID", "Sign a request, with your certificate's key or as a custodian"
+		e.asksFirst(c)
+	}
+	whyFlag(c, &reason, false)
+	return asApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
+		if err != nil {
+			return err
+		}
+		if reply.GetRequest().GetId() != args[0] {
+			return kind.New(kind.NotVerified, "the node shows another request than you asked for: sign nothing, and tell an administrator", nil)
+		}
+		words, err := inWords(reply.GetRequest())
+		if err == nil && approve {
+			err = e.confirm(cmd.Context(), words+"You sign that this may be done.")
+		}
+		if err != nil {
+			return err
+		}
+		reply, err = c.Decide(cmd.Context(), reply.GetRequest(), approve, reason)
+		return showRequest(e, reply, err)
+	})
+}
+
+func requestWait(e *Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "wait ID", Short: "Wait until your request is approved, and execute it", Args: cobra.ExactArgs(1), ValidArgsFunction: e.completing(firstArgument(requestIDs)),
+		Long: `Wait until your request is approved, and execute it. It fails when the request is rejected or expires; --timeout ends the wait sooner.
+
+A command whose result is for you, such as a signature, an export or a new key, is not executed here: give it again when this returns.`,
+		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			reply, err := awaitVerdict(cmd.Context(), e, c, args[0])
+			switch r := reply.GetRequest(); {
+			case err != nil, r.GetState() == fsm.RequestExecuted:
+			case r.GetState() != "approved":
+				return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", r.GetId(), r.GetState(), r.GetEndReason()), ": "), nil)
+			case r.GetRepeat():
+				e.say("it is approved: give the same command again")
+			default:
+				reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.flags.requestID})
+			}
+			return showRequest(e, reply, err)
+		}),
+	}
+}
+
+// awaitVerdict asks until a request waits no more. People take hours, so it outlasts a cluster that is away for a while.
+func awaitVerdict(ctx context.Context, e *Env, c *client.Client, id string) (*vaultpb.RequestReply, error) {
+	told := ""
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
+		reply, err := c.GetRequest(ctx, &vaultpb.GetRequestRequest{Id: id})
+		if away := kind.Of(err) == kind.Unavailable || kind.Of(err) == kind.Deadline; reply.GetRequest().GetState() != "waiting" && (!away || told == "") {
+			return reply, err
+		}
+		var missing []string
+		for _, q := range reply.GetRequest().GetQuorums() {
+			missing = append(missing, fmt.Sprintf("%s, has %d (%s can approve)", q.GetNeeds(), len(q.GetHave()), cmp.Or(strings.Join(q.GetCan(), ", "), "nobody else")))
+		}
+		if now := strings.Join(missing, "; "); now != told && err == nil {
+			told = now
+			e.say("waiting: it needs %s", now)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, kind.New(kind.NeedsApproval, "request "+id+" still waits", map[string]string{kind.MetaTry: "conclave request wait " + id})
+		}
+	}
+}

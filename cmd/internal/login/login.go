@@ -1,0 +1,116 @@
+// Package login gets an ID token from a provider of OpenID Connect, for the person at the terminal: by the device flow (RFC 8628), or by a browser on this
+// machine (RFC 8252, with PKCE). It knows nothing of the cluster, which verifies the token itself.
+package login
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+)
+
+// patience is how long a person has to log in.
+const patience = 10 * time.Minute
+
+// Flow is one login.
+type Flow struct {
+	Issuer, ClientID string
+	Scopes           []string
+	Client           *http.Client
+
+	Nonce  string   // binds the token to a session, where the provider takes one
+	Fresh  bool     // the person is to authenticate anew, so that a second factor counts from now
+	ACR    []string // asked for if Fresh
+	Port   int      // of the browser's way back; 0: any
+	Say    func(format string, args ...any)
+	Browse func(url string) // nil: the device flow, if the provider has it
+}
+
+// Token runs the flow, and returns the ID token.
+func (f Flow) Token(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(oidc.ClientContext(ctx, f.Client), patience)
+	defer cancel()
+	provider, err := oidc.NewProvider(ctx, f.Issuer)
+	if err != nil {
+		return "", fmt.Errorf("asking the provider %s: %w", f.Issuer, err)
+	}
+	config := &oauth2.Config{ClientID: f.ClientID, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, f.Scopes...)}
+	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a program on a person's machine has no secret
+	options := []oauth2.AuthCodeOption{oidc.Nonce(f.Nonce)}
+	if f.Fresh {
+		options = append(options, oauth2.SetAuthURLParam("max_age", "0"))
+	}
+	if f.Fresh && len(f.ACR) > 0 {
+		options = append(options, oauth2.SetAuthURLParam("acr_values", strings.Join(f.ACR, " ")))
+	}
+	run := f.byBrowser
+	if f.Browse == nil && config.Endpoint.DeviceAuthURL != "" {
+		run = f.byDevice
+	}
+	token, err := run(ctx, config, options)
+	if err != nil {
+		return "", fmt.Errorf("logging in at %s: %w", f.Issuer, err)
+	}
+	id, _ := token.Extra("id_token").(string)
+	if id == "" {
+		return "", errors.New("the provider gave no ID token: its administrator has to allow the scope openid for this client")
+	}
+	return id, nil
+}
+
+func (f Flow) byDevice(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
+	asked, err := config.DeviceAuth(ctx, options...)
+	if err != nil {
+		return nil, fmt.Errorf("%w; if this client may not use the device flow, try --browser", err)
+	}
+	f.Say("Open %s and enter the code %s", asked.VerificationURI, asked.UserCode)
+	return config.DeviceAccessToken(ctx, asked)
+}
+
+func (f Flow) byBrowser(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
+	back, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", f.Port))
+	if err != nil {
+		return nil, err
+	}
+	config.RedirectURL = "http://" + back.Addr().String() + "/callback"
+	state, verifier, came := rand.Text(), oauth2.GenerateVerifier(), make(chan *http.Request, 1)
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("state") != state { // any page in the browser can call this port
+			http.Error(w, "This is not the login that conclave waits for.", http.StatusBadRequest)
+			return
+		}
+		_, _ = fmt.Fprintln(w, "Go back to the terminal. You can close this window.")
+		select {
+		case came <- r:
+		default:
+		}
+	})}
+	go func() { _ = server.Serve(back) }()
+	defer func() {
+		last, cancel := context.WithTimeout(ctx, time.Second) // for the browser to get its page
+		defer cancel()
+		_ = server.Shutdown(last)
+	}()
+	address := config.AuthCodeURL(state, append(options, oauth2.S256ChallengeOption(verifier))...)
+	f.Say("Open %s in a browser on this machine", address)
+	if f.Browse != nil {
+		f.Browse(address)
+	}
+	select {
+	case r := <-came:
+		answer := r.URL.Query()
+		if answer.Has("error") {
+			return nil, fmt.Errorf("the provider says %.80s: %.200s", answer.Get("error"), answer.Get("error_description"))
+		}
+		return config.Exchange(ctx, answer.Get("code"), oauth2.VerifierOption(verifier))
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}

@@ -1,0 +1,342 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// Limits of change requests.
+const (
+	// RequestLife is how long a request can be approved and executed.
+	RequestLife = 24 * time.Hour
+	// MaxOpenRequests of one identity.
+	MaxOpenRequests = 64
+	// maxChangeRequests are kept, ended ones too. Only administrators open another one while so many are open.
+	maxChangeRequests = 2048
+	maxRequested      = 32 << 10 // bytes of a command
+	maxConsents       = 64       // of one request
+)
+
+// How a request ends.
+const (
+	RequestExecuted  = "executed"
+	RequestRejected  = "rejected"
+	RequestWithdrawn = "withdrawn"
+	RequestOutdated  = "outdated" // what it was about has changed
+)
+
+// ChangeRequest is a command that waits for approval. Nobody opens one: whoever gives a command that needs approval gets it instead of the result.
+// When it is approved, the same command from the same identity is executed, once.
+type ChangeRequest struct {
+	warrant.Request `cbor:"1,keyasint,omitzero"` // what approvers sign
+
+	Needs    []Approval `cbor:"2,keyasint,omitempty"`
+	Why      string     `cbor:"3,keyasint,omitempty"`
+	By       Actor      `cbor:"4,keyasint,omitempty"`
+	Consents []Consent  `cbor:"5,keyasint,omitempty"`
+
+	Ended   string `cbor:"6,keyasint,omitempty"` // how; empty: it is open, or has expired
+	EndedBy Actor  `cbor:"7,keyasint,omitempty"`
+	EndedAt Time   `cbor:"8,keyasint,omitempty"`
+	Reason  string `cbor:"9,keyasint,omitempty"` // of its end
+}
+
+// Consent is one person's approval.
+type Consent struct {
+	By        Actor             `cbor:"1,keyasint,omitempty"`
+	Serial    string            `cbor:"2,keyasint,omitempty"` // of his certificate; empty for a custodian
+	Signature warrant.Signature `cbor:"3,keyasint,omitzero"`
+	At        Time              `cbor:"4,keyasint,omitempty"`
+}
+
+// ExpiresAt is when it can no longer be executed.
+func (r *ChangeRequest) ExpiresAt() Time { return Time(r.Expires) }
+
+// Open reports whether it can be approved and executed at a time.
+func (r *ChangeRequest) Open(now Time) bool { return r.Ended == "" && now.Before(r.ExpiresAt()) }
+
+func (r *ChangeRequest) message(approve bool) []byte {
+	return warrant.VerdictMessage(r.Hash(), approve)
+}
+
+// Request finds one by its id; nil if there is none. It must not be modified.
+func (as Approvals) Request(id string) *ChangeRequest {
+	r, _ := as.state.changeRequests.Get(id)
+	return r
+}
+
+// Requests lists the open ones and the latest that have ended, the oldest first.
+func (as Approvals) Requests() []*ChangeRequest {
+	return slices.SortedFunc(slices.Values(as.state.changeRequests.Values()), func(a, b *ChangeRequest) int { return cmp.Compare(a.Index, b.Index) })
+}
+
+// Repeated reports whether a request for the command is executed only by giving the command again: it needs something new from a node, or its result is the requester's.
+func Repeated(c Command) bool {
+	_, is := c.(interface{ requested() Command })
+	return is
+}
+
+// Try says what a stamped entry would do if it came next and had every approval: its result, the state after it, and what it needs. It changes nothing.
+func (s *State) Try(e Entry) (Result, *State, Needs) {
+	x := s.scratch(e)
+	x.probe = &Needs{}
+	return x.run(), x.state, *x.probe
+}
+
+// approved executes a command that needs approval if a request for exactly this has it. Else it refuses, and opens the request if there is none.
+func (x *execution) approved() error {
+	next, err := x.request()
+	if err != nil {
+		return err
+	}
+	as := x.state.Approvals()
+	all := as.Requests()
+	i := slices.IndexFunc(all, func(r *ChangeRequest) bool {
+		return r.By == next.By && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
+	})
+	if i < 0 {
+		return next.open(x, all)
+	}
+	r := all[i]
+	if r.Basis != next.Basis {
+		r.end(x, RequestOutdated, "its object, or who must approve it, has changed")
+		return refuse(CodeConflict, "request %s is not executed: its object, or who must approve it, has changed since it was opened. The same command opens a new request", r.ID())
+	}
+	if !as.Approved(r) {
+		return r.waiting(x.state)
+	}
+	x.cleared = true
+	if err := x.entry.Command.apply(x); err != nil {
+		panic(fmt.Sprintf("fsm: index %d: %s passed on a copy of the state, and not on the state: %v", x.index, x.deed.Action, err))
+	}
+	r.end(x, RequestExecuted, "")
+	return nil
+}
+
+// request is the one that the entry needs. The command is tried on a copy first, so nobody is asked to approve what would be refused.
+func (x *execution) request() (*ChangeRequest, error) {
+	trial := *x
+	trial.state, trial.events, trial.probe = x.state.copy(), nil, &Needs{}
+	if err := x.entry.Command.apply(&trial); err != nil {
+		return nil, err
+	}
+	needs := trial.probe.Rules
+	for i, rule := range needs {
+		n := len(x.state.Approvals().Approvers(rule, x.entry.Actor))
+		if n >= int(rule.Quorum) {
+			continue
+		}
+		roster, convened := x.state.Roster()
+		if !convened || !x.deed.Has(Mends) || len(x.state.Approvals().living(rule, nil)) > int(rule.Quorum) {
+			return nil, refuse(CodeConflict, "%s needs %s, and only %d beside you can approve: have somebody else ask, or add an approver (conclave group add)", rule.Operation, rule.Quota(), n)
+		}
+		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that
+	}
+	asked := x.entry.Command
+	if c, ok := asked.(interface{ requested() Command }); ok {
+		asked = c.requested()
+	}
+	command, err := EncodeCommand(asked)
+	if err != nil || len(command) > maxRequested {
+		return nil, invalid("a command that needs approval has at most %d bytes: make several", maxRequested)
+	}
+	return &ChangeRequest{Needs: needs, Why: trial.probe.Why, By: x.entry.Actor, Request: warrant.Request{
+		Requester: string(x.entry.Actor), Epoch: x.state.cluster.Epoch, Index: x.index, Expires: int64(x.state.now.Add(RequestLife)), Command: command, Basis: x.basis(needs),
+	}}, nil
+}
+
+// basis is the hash of what approvers take for granted: the rules, the key with its class, and what else the command says.
+func (x *execution) basis(needs []Approval) [32]byte {
+	all := []any{needs}
+	if on := x.state.Concerned(x.entry.Command); on.Key != nil {
+		k := *on.Key
+		k.Revision, k.Barrier = 0, Barrier{} // they move when a change comes into force
+		all = append(all, k, x.state.Classes().Record(k.Class))
+	}
+	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {
+		all = append(all, c.basis(x.state))
+	}
+	return sha256.Sum256(must(encoding.Marshal(all)))
+}
+
+func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
+	own, open := 0, 0
+	for _, other := range all {
+		if other.Open(x.state.now) {
+			if open++; other.By == r.By {
+				own++
+			}
+		}
+	}
+	if own >= MaxOpenRequests || open >= maxChangeRequests && r.By.Role() != RoleAdministrator {
+		return refuse(CodeLimit, "this needs approval, and too many requests are open (%d of yours, %d in all): withdraw some with conclave request reject", own, open)
+	}
+	for _, old := range all {
+		if x.state.changeRequests.Len() >= maxChangeRequests && !old.Open(x.state.now) {
+			x.state.changeRequests.Delete(old.ID())
+		}
+	}
+	x.state.changeRequests.Set(r.ID(), r)
+	hash := r.Hash()
+	detail := "action=" + string(x.deed.Action)
+	if on := x.state.Concerned(x.entry.Command); on.Name != "" {
+		detail += " key=" + string(on.Name)
+	}
+	x.emit(Event{
+		Action: "request.open", Subject: r.subject(), SubjectID: r.ID(), To: "open",
+		Detail: detail + " needs=" + approvalsText(r.Needs) + " expires=" + stamp(r.ExpiresAt()) + " hash=" + hex.EncodeToString(hash[:]),
+	})
+	return r.waiting(x.state)
+}
+
+func (r *ChangeRequest) subject() string { return "request/" + r.ID() }
+
+// waiting is the refusal that says who can still approve.
+func (r *ChangeRequest) waiting(s *State) error {
+	const shown = 8
+	var missing []string
+	for _, rule := range r.Needs {
+		have := s.Approvals().Counted(r, rule)
+		if len(have) >= int(rule.Quorum) || len(missing) == shown {
+			continue
+		}
+		can := slices.DeleteFunc(s.Approvals().Approvers(rule, r.By), func(w Who) bool { return slices.ContainsFunc(have, w.samePerson) })
+		if len(can) > shown {
+			can = append(can[:shown], "…")
+		}
+		missing = append(missing, fmt.Sprintf("%s and has %d (it can be approved by %s)", rule.Quota(), len(have), strings.ReplaceAll(joined(can), ",", ", ")))
+	}
+	why := ""
+	if r.Why != "" {
+		why = r.Why + ", so "
+	}
+	return &refusal{code: CodeNeedsApproval, request: r.ID(), message: fmt.Sprintf("%snothing was done yet: request %s needs %s", why, r.ID(), strings.Join(missing, ", and "))}
+}
+
+func (r *ChangeRequest) end(x *execution, how, reason string) {
+	ended := *r
+	ended.Ended, ended.EndedBy, ended.EndedAt, ended.Reason = how, x.entry.Actor, x.state.now, reason
+	x.state.changeRequests.Set(r.ID(), &ended)
+	x.emit(Event{Action: "request.end", Subject: r.subject(), SubjectID: r.ID(), From: "open", To: how, Reason: reason})
+}
+
+// DecideRequest approves a request or rejects it. One rejection by anybody who could approve ends it. The requester withdraws it by rejecting it, and signs nothing.
+type DecideRequest struct {
+	ID        string            `cbor:"1,keyasint,omitempty"`
+	Approve   bool              `cbor:"2,keyasint,omitempty"`
+	Reason    string            `cbor:"3,keyasint,omitempty"`
+	Signature warrant.Signature `cbor:"4,keyasint,omitzero"` // over warrant.VerdictMessage
+}
+
+func (c DecideRequest) apply(x *execution) error {
+	as, who, shown := x.state.Approvals(), x.entry.Actor, x.entry.Credential
+	r := as.Request(c.ID)
+	if err := ValidReason(c.Reason); err != nil {
+		return err
+	}
+	switch {
+	case r != nil && c.Approve && WhoOf(who).samePerson(WhoOf(r.By)):
+		return refuse(CodeDenied, "nobody approves his own request, in whatever role")
+	case r == nil || who != r.By && !as.MayDecide(r, who, shown):
+		return refuse(CodeDenied, "there is no such request, or you are not among its approvers with this credential; see conclave request list")
+	case r.Ended != "":
+		return refuse(CodeConflict, "request %s has ended: it was %s", r.ID(), r.Ended)
+	case !r.Open(x.state.now):
+		return refuse(CodeConflict, "request %s expired at %s: the same command opens a new one", r.ID(), r.ExpiresAt())
+	case who == r.By:
+		r.end(x, RequestWithdrawn, c.Reason)
+		return nil
+	case sha256.Sum256(c.Signature.Key) != shown.Key || !c.Signature.Verifies(r.message(c.Approve)):
+		return refuse(CodeDenied, "no signature of yours is for this decision on request %s", r.ID())
+	}
+	told := Event{Subject: r.subject(), SubjectID: r.ID(), To: "approved", Reason: c.Reason, Detail: fmt.Sprintf("key=%x signature=%x", c.Signature.Key, c.Signature.Value)}
+	if !c.Approve {
+		told.To = RequestRejected
+		x.emit(told)
+		r.end(x, RequestRejected, c.Reason)
+		return nil
+	}
+	if slices.ContainsFunc(r.Consents, func(have Consent) bool { return have.By == who && have.Serial == shown.Serial }) {
+		return refuse(CodeExists, "you have approved request %s already, and count once", r.ID())
+	}
+	next := *r
+	next.Consents = slices.DeleteFunc(slices.Clone(r.Consents), func(have Consent) bool { return have.By == who }) // he has renewed his certificate
+	if len(next.Consents) >= maxConsents {
+		return refuse(CodeLimit, "request %s has %d approvals, which is the limit", r.ID(), maxConsents)
+	}
+	next.Consents = append(next.Consents, Consent{By: who, Serial: shown.Serial, Signature: c.Signature, At: x.state.now})
+	x.state.changeRequests.Set(r.ID(), &next)
+	x.emit(told)
+	return nil
+}
+
+// UseKey spends an approval for one use of a key whose class demands that. The guard has it committed before the HSM is called.
+type UseKey struct {
+	Name      KeyName `cbor:"1,keyasint,omitempty"`
+	Operation Action  `cbor:"2,keyasint,omitempty"`
+	Version   Version `cbor:"3,keyasint,omitempty"` // 0 where the input says which
+	// SHA256 is of the input, or Digest is the input itself. A plaintext has neither, because its hash would give a short secret away.
+	SHA256  []byte  `cbor:"4,keyasint,omitempty"`
+	Digest  []byte  `cbor:"5,keyasint,omitempty"`
+	Bytes   uint64  `cbor:"6,keyasint,omitempty"`
+	Scheme  string  `cbor:"7,keyasint,omitempty"`
+	Context []Label `cbor:"8,keyasint,omitempty"` // sorted
+	Reason  string  `cbor:"9,keyasint,omitempty"`
+}
+
+func (c UseKey) key() KeyName       { return c.Name }
+func (c UseKey) requested() Command { return c }
+
+func (c UseKey) apply(x *execution) error {
+	k, err := x.findKey(c.Name)
+	if err != nil {
+		return err
+	}
+	if c.Operation.Deed().Approval != ApprovalUse {
+		return invalid("%q is no use that needs approval", clip(string(c.Operation)))
+	}
+	if err := x.demand(k.Class, c.Operation); err != nil {
+		return err
+	}
+	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: c.Version, Detail: "action=" + string(c.Operation)})
+	return nil
+}
+
+// What approvers see of commands that a node completes: without what it makes anew each time.
+
+func (c CreateKey) requested() Command {
+	c.ID, c.Material = "", Material{Exportable: c.Material.Exportable}
+	return c
+}
+
+func (c ImportKey) requested() Command {
+	key := c.Key.requested().(CreateKey)
+	key.Material.PublicKey = materialHash(c.Key.Material.PublicKey, c.Key.Material.Blob)
+	return ImportKey{Key: key}
+}
+
+func (c ImportPublicKey) requested() Command { c.Key.ID = ""; return c }
+func (c RotateKey) requested() Command       { c.Material = Material{}; return c }
+func (c ExportKey) requested() Command       { return c }
+func (c RecordException) requested() Command { c.Node = ""; return c }
+func (c CreateJoinToken) requested() Command {
+	return CreateJoinToken{Node: c.Node, Witness: c.Witness}
+}
+func (c StartRoster) requested() Command { return StartRoster{Roster: c.Roster} }
+func (c CreateToken) requested() Command {
+	return CreateToken{Record: c.Record.requested().(RecordCertificate), Terms: c.Terms}
+}
+
+// requested has the certificate's life in the place of its end.
+func (c RecordCertificate) requested() Command {
+	life := Credential{NotAfter: c.Certificate.NotAfter - c.Certificate.NotBefore}
+	return RecordCertificate{Certificate: Certificate{Credential: life, Role: c.Certificate.Role, Name: c.Certificate.Name}, Returning: c.Returning}
+}

@@ -1,0 +1,503 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Limits of grants.
+const (
+	// MaxGrants in force. The last fifth is for administrators, so that no team can keep them from denying something.
+	MaxGrants = 50_000
+	// MaxGrantChanges are kept for history and rollback. The lifecycle log has all.
+	MaxGrantChanges = 10_000
+	// DefaultReviewAfter is how long a grant goes without a review if it does not say.
+	DefaultReviewAfter = 365 * day
+
+	maxConditions = 16 // networks, and pairs of a context: each decision looks through them
+)
+
+// Scope says which keys a grant is about: a path with all keys below it, "class:NAME", or Everything.
+type Scope string
+
+// Everything is every key, and the cluster itself.
+const Everything Scope = "*"
+
+const classScope = "class:"
+
+// ScopeOfClass is the keys of a class.
+func ScopeOfClass(name string) Scope { return Scope(classScope + name) }
+
+// ParseScope also accepts a path that ends in "/" or "/*".
+func ParseScope(text string) (Scope, error) {
+	s := Scope(strings.TrimSuffix(strings.TrimSuffix(text, "/*"), "/"))
+	if class, ok := s.Class(); s == Everything || ok && isDNSLabel(class) || ValidKeyName(string(s)) == nil {
+		return s, nil
+	}
+	return "", invalid("%q is no path: write payments/eu for that key and all below it, class:NAME, or '*' for everything", clip(text))
+}
+
+// Class is the class that the scope names, if it does.
+func (s Scope) Class() (string, bool) { return strings.CutPrefix(string(s), classScope) }
+
+// Contains reports whether all of inner is in s. Paths are compared by whole parts: pay does not contain payments.
+func (s Scope) Contains(inner Scope) bool {
+	rest, begins := strings.CutPrefix(string(inner), string(s))
+	return s == Everything || begins && (rest == "" || rest[0] == '/')
+}
+
+// Overlaps reports whether a key can be in both.
+func (s Scope) Overlaps(other Scope) bool {
+	_, one := s.Class()
+	_, two := other.Class()
+	return one != two || s.Contains(other) || other.Contains(s)
+}
+
+// Rule is what a grant says. Equal rules are one grant.
+type Rule struct {
+	Who     Who      `cbor:"1,keyasint,omitempty"`
+	Deny    bool     `cbor:"2,keyasint,omitempty"` // it forbids, whatever else allows
+	Actions []string `cbor:"3,keyasint,omitempty"` // names of actions and of roles, sorted
+	Scope   Scope    `cbor:"4,keyasint,omitempty"`
+
+	// The rule counts only for calls that meet all of these conditions.
+	Factor  bool     `cbor:"5,keyasint,omitempty"` // the caller has shown a second factor; a deny counts if he has not
+	From    []string `cbor:"6,keyasint,omitempty"` // networks in CIDR notation, sorted
+	Hours   string   `cbor:"7,keyasint,omitempty"` // see ParseHours
+	Context []Label  `cbor:"8,keyasint,omitempty"` // pairs that a cipher's context has, sorted
+}
+
+// Grant is a rule in force, with who answers for it.
+type Grant struct {
+	Rule        `cbor:"1,keyasint,omitzero"`
+	Owner       Who           `cbor:"2,keyasint,omitempty"` // whom to ask about it; empty in a command: whoever makes it
+	ReviewAfter time.Duration `cbor:"3,keyasint,omitempty"` // zero in a command: DefaultReviewAfter
+
+	// The cluster sets the rest.
+	By         Actor  `cbor:"4,keyasint,omitempty"`
+	With       string `cbor:"5,keyasint,omitempty"` // serial of the credential with which it was made
+	Index      uint64 `cbor:"6,keyasint,omitempty"`
+	At         Time   `cbor:"7,keyasint,omitempty"`
+	Reason     string `cbor:"8,keyasint,omitempty"`
+	ReviewBy   Time   `cbor:"9,keyasint,omitempty"`  // it goes on after that date, and is listed as overdue
+	InReview   bool   `cbor:"10,keyasint,omitempty"` // a review has begun, and nobody has decided yet
+	ReviewedBy Actor  `cbor:"11,keyasint,omitempty"`
+	ReviewedAt Time   `cbor:"12,keyasint,omitempty"`
+}
+
+// ID names the rule in every cluster and epoch.
+func (r Rule) ID() string {
+	sum := sha256.Sum256(must(encoding.Marshal(r)))
+	return hex.EncodeToString(sum[:8])
+}
+
+// String is the command that makes the rule, without the program's name.
+func (r Rule) String() string {
+	text := "grant "
+	if r.Deny {
+		text = "deny "
+	}
+	return text + string(r.Who) + " " + strings.Join(r.Actions, ",") + " " + strings.ReplaceAll(string(r.Scope), "*", "'*'") + r.Conditions()
+}
+
+// Conditions are the rule's as flags, each behind a blank.
+func (r Rule) Conditions() (text string) {
+	if r.Factor {
+		text += " --factor"
+	}
+	for _, network := range r.From {
+		text += " --from " + network
+	}
+	if r.Hours != "" {
+		text += " --hours '" + r.Hours + "'"
+	}
+	for _, pair := range r.Context {
+		text += " --context '" + pair.Name + "=" + pair.Value + "'"
+	}
+	return text
+}
+
+// Conditional reports whether the rule depends on more than the state.
+func (r *Rule) Conditional() bool {
+	return r.Factor || len(r.From) > 0 || r.Hours != "" || len(r.Context) > 0
+}
+
+// Names reports whether the rule has the action, by its own name or by a role.
+func (r *Rule) Names(d *Deed) bool {
+	granted := d.Action.Granted()
+	return slices.ContainsFunc(r.Actions, func(name string) bool { return Action(name) == granted || Role(name).Has(d) })
+}
+
+// Covers reports whether a grant counts for an action of somebody whom it names. Whoever may do something with a key may also read it.
+// No deny keeps an administrator from governing, so the last one cannot be locked out; and only administrators deny administrators anything.
+func (g *Grant) Covers(d *Deed, role Role) bool {
+	if role == RoleCustodian || role == RoleNode { // also in a group: their keys are for other things
+		return false
+	}
+	if !g.Deny {
+		return g.Names(d) || d.Action == ReadKey && slices.ContainsFunc(g.Actions, func(name string) bool { return Action(name).On() == "key" })
+	}
+	if role == RoleAdministrator && (d.Has(Governs) || g.By.Role() != RoleAdministrator) {
+		return false
+	}
+	return g.Names(d)
+}
+
+// Normal returns the rule in the one form that the state has: "sign" is key.sign, "user/bob" is bob, lists are sorted. ErrInvalid says what is wrong with it.
+// Networks and time zones are not read here, because replicas must agree whatever Go they were built with: see policy.CheckRule.
+func (r Rule) Normal() (_ Rule, err error) {
+	if r.Who, err = ParseWho(string(r.Who)); err != nil {
+		return r, err
+	}
+	if r.Scope, err = ParseScope(string(r.Scope)); err != nil {
+		return r, err
+	}
+	if len(r.Actions) == 0 || len(r.Actions) > len(deeds) {
+		return r, invalid("a grant names actions or roles, such as sign,verify or operator: see conclave actions, and conclave roles")
+	}
+	names := make([]string, len(r.Actions))
+	for i, name := range r.Actions {
+		if names[i], err = r.action(name); err != nil {
+			return r, err
+		}
+	}
+	r.Actions, r.From = slices.Compact(slices.Sorted(slices.Values(names))), slices.Compact(slices.Sorted(slices.Values(r.From)))
+	r.Context = sortedLabels(r.Context)
+	return r, r.checkConditions()
+}
+
+func (r Rule) action(name string) (string, error) {
+	if slices.Contains(Roles(), Role(name)) {
+		return name, nil
+	}
+	d, err := ParseAction(name)
+	switch {
+	case err != nil:
+		return "", err
+	case !d.Grantable():
+		return "", invalid("%s is neither granted nor denied: it is for %s", d.Action, d.Who)
+	case !d.Scoped() && r.Scope != Everything:
+		return "", invalid("%s is about the whole cluster, so its path is '*'", d.Action)
+	case len(r.Context) > 0 && !slices.Contains([]Action{OpEncrypt, OpDecrypt, OpRewrap, OpDataKey}, d.Action):
+		return "", invalid("%s has no context: only encrypt, decrypt, rewrap and datakey have one", d.Action)
+	}
+	return string(d.Action.Granted()), nil
+}
+
+func (r Rule) checkConditions() error {
+	if len(r.From) > maxConditions || len(r.Context) > maxConditions {
+		return invalid("a grant names at most %d networks and %[1]d pairs of a context", maxConditions)
+	}
+	texts := slices.Clone(r.From)
+	for i, pair := range r.Context {
+		if pair.Name == "" || i > 0 && pair.Name == r.Context[i-1].Name {
+			return invalid("each pair of a context has a name of its own")
+		}
+		texts = append(texts, pair.Name, pair.Value)
+	}
+	for _, text := range texts {
+		if err := validText("a condition", text, maxShort); err != nil {
+			return err
+		}
+	}
+	if r.Hours == "" {
+		return nil
+	}
+	_, err := ParseHours(r.Hours)
+	return err
+}
+
+// Hours are the times of the week in which a rule counts.
+type Hours struct {
+	days     uint8 // a bit for each time.Weekday
+	from, to int   // minutes of the day; if to is the smaller one, it is on the next day
+	Zone     string
+}
+
+const weekdays = "sun mon tue wed thu fri sat "
+
+// ParseHours reads "[DAYS ]HH:MM-HH:MM[ ZONE]", such as "mon-fri 08:00-18:00 Europe/Berlin". Without days it is every day, without a zone UTC.
+func ParseHours(text string) (Hours, error) {
+	h, rest, ok := Hours{days: 0x7f}, text, len(text) <= maxShort
+	if days, after, _ := strings.Cut(text, " "); !strings.Contains(days, ":") {
+		h.days, rest = 0, after
+		for part := range strings.SplitSeq(days, ",") {
+			first, last, _ := strings.Cut(part, "-")
+			a, b := weekday(first), weekday(cmp.Or(last, first))
+			ok = ok && a >= 0 && b >= 0
+			for n := 0; ok && n <= (b-a+7)%7; n++ {
+				h.days |= 1 << ((a + n) % 7)
+			}
+		}
+	}
+	times, zone, _ := strings.Cut(rest, " ")
+	from, to, _ := strings.Cut(times, "-")
+	h.from, h.to, h.Zone = minuteOf(from), minuteOf(to), cmp.Or(zone, "UTC")
+	if !ok || h.from < 0 || h.from == 24*60 || h.to < 0 || h.from == h.to || strings.ContainsFunc(zone, func(r rune) bool { return r <= ' ' || r > '~' || r == '\'' }) {
+		return Hours{}, invalid("hours %q: write 08:00-18:00, or 'mon-fri 08:00-18:00 Europe/Berlin'", clip(text))
+	}
+	return h, nil
+}
+
+func weekday(name string) int {
+	if i := strings.Index(weekdays, name); len(name) == 3 && i%4 == 0 {
+		return i / 4
+	}
+	return -1
+}
+
+func minuteOf(text string) int {
+	if len(text) != 5 || text[2] != ':' || strings.Trim(text[:2], "0123456789") != "" || strings.Trim(text[3:], "0123456789") != "" || text[3] > '5' || text > "24:00" {
+		return -1
+	}
+	return int(text[0]-'0')*600 + int(text[1]-'0')*60 + int(text[3]-'0')*10 + int(text[4]-'0')
+}
+
+// Has reports whether a time, in the zone of the hours, is in them. A night belongs to the day on which it begins.
+func (h Hours) Has(local time.Time) bool {
+	minute, today := local.Hour()*60+local.Minute(), local.Weekday()
+	if h.to < h.from && minute < h.to {
+		return h.days&(1<<((today+6)%7)) != 0
+	}
+	return h.days&(1<<today) != 0 && minute >= h.from && (minute < h.to || h.to < h.from)
+}
+
+// GrantChange is a line of the history of grants.
+type GrantChange struct {
+	Number  uint64 `cbor:"1,keyasint,omitempty"` // from 1, without gaps
+	Index   uint64 `cbor:"2,keyasint,omitempty"`
+	At      Time   `cbor:"3,keyasint,omitempty"`
+	By      Actor  `cbor:"4,keyasint,omitempty"`
+	Reason  string `cbor:"5,keyasint,omitempty"`
+	Removed bool   `cbor:"6,keyasint,omitempty"`
+	Grant   Grant  `cbor:"7,keyasint,omitzero"`
+}
+
+// Access answers which grants and groups there are. What its methods return must not be modified.
+type Access struct{ state *State }
+
+// Access is the table of grants.
+func (s *State) Access() Access { return Access{s} }
+
+// Grant finds one by its id; nil if there is none.
+func (a Access) Grant(id string) *Grant {
+	g, _ := a.state.grants.Get(id)
+	return g
+}
+
+// Grants lists all by id.
+func (a Access) Grants() []*Grant { return a.state.grants.Values() }
+
+// GrantsAfter yields by id those that come after an id.
+func (a Access) GrantsAfter(after string) iter.Seq[*Grant] {
+	return func(yield func(*Grant) bool) {
+		a.state.grants.Ascend(after, func(id string, g *Grant) bool { return id == after || yield(g) })
+	}
+}
+
+// Changes lists the last MaxGrantChanges, the oldest first.
+func (a Access) Changes() []*GrantChange { return a.state.grantChanges.Values() }
+
+// accessIndex finds grants in a few map lookups, however many there are. States share it until a grant or a group changes, and the first reader builds it.
+type accessIndex struct {
+	once   sync.Once
+	grants map[Who]map[Scope][]*Grant
+	groups map[Who][]Who
+}
+
+// index is for published states: commands read the tables themselves.
+func (a Access) index() *accessIndex {
+	i := a.state.access
+	i.once.Do(func() {
+		i.grants, i.groups = map[Who]map[Scope][]*Grant{}, map[Who][]Who{}
+		for _, g := range a.Grants() {
+			if i.grants[g.Who] == nil {
+				i.grants[g.Who] = map[Scope][]*Grant{}
+			}
+			i.grants[g.Who][g.Scope] = append(i.grants[g.Who][g.Scope], g)
+		}
+		for _, group := range a.Groups() {
+			for _, m := range group.Members {
+				i.groups[m.Who] = append(i.groups[m.Who], groupWho(group.Name))
+			}
+		}
+	})
+	return i
+}
+
+// Of are the grants that name somebody directly, by their scopes.
+func (a Access) Of(who Who) map[Scope][]*Grant { return a.index().grants[who] }
+
+// GroupsOf are the cluster's own groups that somebody is in.
+func (a Access) GroupsOf(who Who) []Who { return a.index().groups[who] }
+
+// naming lists the grants that match. It looks at all, which a change of a group or a class may.
+func (a Access) naming(match func(*Grant) bool) []*Grant {
+	return slices.DeleteFunc(a.Grants(), func(g *Grant) bool { return !match(g) })
+}
+
+// ChangeGrants removes grants and adds others, all or none.
+type ChangeGrants struct {
+	Remove []Rule  `cbor:"1,keyasint,omitempty"`
+	Add    []Grant `cbor:"2,keyasint,omitempty"` // rule, owner and review period
+	Reason string  `cbor:"3,keyasint,omitempty"`
+}
+
+func grantSubject(id string) string { return "grant/" + id }
+
+func (c ChangeGrants) concerns(_ *State, r *Resource) {
+	for _, rule := range c.Remove {
+		r.Scopes = append(r.Scopes, rule.Scope)
+	}
+	for _, g := range c.Add {
+		r.Scopes = append(r.Scopes, g.Scope)
+	}
+}
+
+// narrowing is the part of the change that takes rights away; gives reports whether there is another part.
+func (c ChangeGrants) narrowing() (part ChangeGrants, gives bool) {
+	part = ChangeGrants{
+		Remove: slices.DeleteFunc(slices.Clone(c.Remove), func(r Rule) bool { return r.Deny }),
+		Add:    slices.DeleteFunc(slices.Clone(c.Add), func(g Grant) bool { return !g.Deny }), Reason: c.Reason,
+	}
+	return part, len(part.Remove) < len(c.Remove) || len(part.Add) < len(c.Add)
+}
+
+func (c ChangeGrants) urgent() bool { _, gives := c.narrowing(); return !gives && len(c.Add) == 0 }
+func (c ChangeGrants) grows(*State) bool {
+	return slices.ContainsFunc(c.Add, func(g Grant) bool { return !g.Deny })
+}
+
+// basis: a grant that was removed and made again is another one.
+func (c ChangeGrants) basis(s *State) any {
+	var made []uint64
+	for _, r := range c.Remove {
+		made = append(made, s.Access().Grant(r.ID()).Index)
+	}
+	return made
+}
+
+// apply is a restriction if it narrows anything. Narrowing needs no approval: whoever sees the fire must not look for a second person first.
+func (c ChangeGrants) apply(x *execution) error {
+	if err := c.check(x); err != nil {
+		return err
+	}
+	narrowing, gives := c.narrowing()
+	if err := x.demandIf(gives, approveGrant); err != nil {
+		return err
+	}
+	if len(narrowing.Remove)+len(narrowing.Add) == 0 {
+		x.gives()
+	} else if err := x.restrictAll(); err != nil {
+		return err
+	}
+	for _, r := range c.Remove {
+		x.state.Access().Grant(r.ID()).remove(x, c.Reason, "")
+	}
+	for _, asked := range c.Add {
+		g := Grant{
+			Rule: asked.Rule, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
+			By: x.entry.Actor, With: x.entry.Credential.Serial, Index: x.index, At: x.state.now, Reason: c.Reason,
+		}
+		g.ReviewBy = g.At.Add(g.ReviewAfter)
+		x.state.grants.Set(g.ID(), &g)
+		g.changed(x, false, c.Reason)
+		x.emit(Event{Subject: grantSubject(g.ID()), SubjectID: g.ID(), To: "in force", Reason: c.Reason, Detail: g.String()})
+	}
+	return nil
+}
+
+func (g *Grant) remove(x *execution, reason, detail string) {
+	x.state.grants.Delete(g.ID())
+	g.changed(x, true, reason)
+	x.emit(Event{Subject: grantSubject(g.ID()), SubjectID: g.ID(), From: "in force", To: "removed", Reason: reason, Detail: g.String() + detail})
+}
+
+func (g *Grant) changed(x *execution, removed bool, reason string) {
+	x.state.access = new(accessIndex)
+	history := x.state.grantChanges
+	oldest, _, _ := history.Min()
+	next := max(oldest, 1) + uint64(history.Len())
+	history.Set(next, &GrantChange{Number: next, Index: x.index, At: x.state.now, By: x.entry.Actor, Reason: reason, Removed: removed, Grant: *g})
+	if history.Len() > MaxGrantChanges {
+		history.PopMin()
+	}
+}
+
+func (c ChangeGrants) check(x *execution) error {
+	if len(c.Remove)+len(c.Add) == 0 {
+		return invalid("no grant is named")
+	}
+	administrator := x.entry.Actor.Role() == RoleAdministrator
+	seen := map[string]bool{}
+	for _, r := range c.Remove {
+		g := x.state.Access().Grant(r.ID())
+		switch {
+		case g == nil || seen[r.ID()]:
+			return refuse(CodeNotFound, "there is no grant %s; see conclave grants list", r.ID())
+		case g.Deny && g.By.Role() == RoleAdministrator && !administrator:
+			return refuse(CodeDenied, "deny %s was made by an administrator, and only an administrator removes it", r.ID())
+		}
+		seen[r.ID()] = true
+	}
+	for _, g := range c.Add {
+		if err := g.check(x); err != nil {
+			return err
+		}
+		if x.state.Access().Grant(g.ID()) != nil && !seen[g.ID()] || seen["+"+g.ID()] {
+			return refuse(CodeExists, "this is in force already, as %s: %s", g.ID(), g.Rule)
+		}
+		seen["+"+g.ID()] = true
+	}
+	limit := MaxGrants
+	if !administrator {
+		limit -= MaxGrants / 5
+	}
+	if n := x.state.grants.Len(); len(c.Add) > len(c.Remove) && n+len(c.Add)-len(c.Remove) > limit {
+		return refuse(CodeLimit, "there are %d grants, and the limit is %d: use groups, and remove what nobody needs (conclave grants list --unused 90d)", n, limit)
+	}
+	return ValidReason(c.Reason)
+}
+
+func (g Grant) check(x *execution) error {
+	normal, err := g.Normal()
+	switch {
+	case err != nil:
+		return err
+	case normal.ID() != g.ID():
+		return invalid("the rule is not in its normal form, which is: %s", normal)
+	case g.ReviewAfter != 0 && (g.ReviewAfter < MinPeriod || g.ReviewAfter > MaxPeriod):
+		return invalid("a grant is reviewed after %s to 100 years, not after %s", MinPeriod, g.ReviewAfter)
+	case g.Who.role() == RoleCustodian || g.Who.role() == RoleNode || g.Who == groupWho(CustodiansGroup):
+		return invalid("custodians hold shares and approve, and use no keys: issue a certificate to the same person (conclave pki issue)")
+	case KeyName(g.Scope + "/").Own():
+		return invalid("keys below %s are the cluster's own, and only its nodes use and change them", OwnKeys)
+	case x.alone: // a restore repeats a deny also for somebody who came after the backup
+		return nil
+	}
+	if g.Deny && g.Who.role() == RoleAdministrator {
+		if x.entry.Actor.Role() != RoleAdministrator {
+			return refuse(CodeDenied, "only an administrator denies an administrator something")
+		}
+		for d := range Deeds() {
+			if d.Has(Governs) && g.Names(d) {
+				return refuse(CodeDenied, "an administrator is never denied %s, so that the last one cannot be locked out: name other actions, or take the role away (conclave pki revoke)", d.Action)
+			}
+		}
+	}
+	if class, ok := g.Scope.Class(); ok {
+		if _, err := x.state.Classes().known(class); err != nil {
+			return err
+		}
+	}
+	if _, err := ParseWho(string(g.Owner)); g.Owner != "" && err != nil {
+		return err
+	}
+	return g.Who.known(x.state)
+}

@@ -1,0 +1,282 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Who names an identity or a group in grants, as the label users does:
+//
+//	bob                 a user
+//	administrator/ada   likewise auditor/NAME and custodian/NAME
+//	corp/bob            whom the authority or provider corp vouches for
+//	@corp/checkout      a group that only corp knows the people of
+//	@officers           a Group of the cluster
+type Who string
+
+// WhoOf is what grants call an actor.
+func WhoOf(a Actor) Who {
+	_, role, name := a.parts()
+	if Role(role) == RoleUser || Role(role) == RoleForeign || role == "" {
+		return Who(name)
+	}
+	return Who(a[len(a)-len(role)-1-len(name):])
+}
+
+func groupWho(name string) Who { return Who("@" + name) }
+
+// ParseWho also accepts user/NAME and foreign/AUTHORITY/NAME, as logs show them.
+func ParseWho(text string) (Who, error) {
+	w := Who(strings.TrimPrefix(strings.TrimPrefix(text, "user/"), "foreign/"))
+	first, name, parted := strings.Cut(strings.TrimPrefix(string(w), "@"), "/")
+	if !isName(first, 64) || parted && !IsForeignName(name) || parted && w.IsGroup() && isRole(first) {
+		return "", invalid("%q names nobody: write bob, administrator/ada, @GROUP, or AUTHORITY/NAME or @AUTHORITY/GROUP for those of a provider", clip(text))
+	}
+	return w, nil
+}
+
+// IsForeignName accepts what a provider calls a person, a program or a group: mail addresses, system:serviceaccount:shop:api, /teams/checkout.
+func IsForeignName(s string) bool {
+	return s != "" && len(s) <= maxShort && !strings.ContainsFunc(s, func(r rune) bool {
+		return r > '~' || !isAlphanumeric(byte(r)) && !strings.ContainsRune("._-@:+~/|", r)
+	})
+}
+
+// isRole reports whether an actor can have a role of this name. So no authority can have it.
+func isRole(name string) bool {
+	return slices.Contains([]Role{RoleAdministrator, RoleAuditor, RoleUser, RoleCustodian, RoleNode, RoleForeign}, Role(name))
+}
+
+// IsGroup reports whether it names a group.
+func (w Who) IsGroup() bool { return strings.HasPrefix(string(w), "@") }
+
+// role is empty for a group.
+func (w Who) role() Role {
+	switch first, _, parted := strings.Cut(string(w), "/"); {
+	case w.IsGroup():
+		return ""
+	case !parted:
+		return RoleUser
+	case isRole(first):
+		return Role(first)
+	}
+	return RoleForeign
+}
+
+// Authority is the name of whoever vouches for it; empty for the cluster's own.
+func (w Who) Authority() string {
+	if first, _, parted := strings.Cut(strings.TrimPrefix(string(w), "@"), "/"); parted && !isRole(first) {
+		return first
+	}
+	return ""
+}
+
+// Actor is the identity in a cluster. A group has none.
+func (w Who) Actor(cluster string) Actor {
+	role := w.role()
+	if role == RoleForeign || role == RoleUser {
+		return ActorOf(cluster, role, string(w))
+	}
+	return ActorOf(cluster, role, strings.TrimPrefix(string(w), string(role)+"/"))
+}
+
+// known refuses a name that is nobody's yet: the right would go to whoever gets the name later.
+func (w Who) known(s *State) error {
+	roster, _ := s.Roster()
+	actor := w.Actor(s.cluster.ID)
+	switch _, has := s.identities.Get(actor); {
+	case w.Authority() != "":
+		if s.Foreign().Authority(w.Authority()) == nil {
+			return refuse(CodeNotFound, "no authority or provider %q is trusted; see conclave pki trusted", w.Authority())
+		}
+	case w.IsGroup():
+		if s.Access().Group(string(w[1:])) == nil {
+			return refuse(CodeNotFound, "there is no group %s; make it with: conclave group add %s WHO", w, w[1:])
+		}
+	case w.role() == RoleCustodian:
+		if indexOfCustodian(roster.Custodians, CustodianName(actor.Name())) < 0 {
+			return refuse(CodeNotFound, "the roster has no custodian %s", actor.Name())
+		}
+	case !has:
+		return refuse(CodeNotFound, "there is no %s %s: issue a certificate or a token first (conclave pki issue, conclave token create)", actor.Role(), actor.Name())
+	}
+	return nil
+}
+
+// CustodiansGroup is built in: its members are the custodians of the roster in force.
+const CustodiansGroup = "custodians"
+
+// Limits of groups.
+const (
+	MaxGroups  = 1000
+	MaxMembers = 256 // of one group
+)
+
+// Group is a list of identities. Grants can name it, and approvals.
+type Group struct {
+	Name     string   `cbor:"1,keyasint,omitempty"`
+	Members  []Member `cbor:"2,keyasint,omitempty"` // sorted
+	Revision uint64   `cbor:"3,keyasint,omitempty"`
+}
+
+// Member of a group.
+type Member struct {
+	Who Who `cbor:"1,keyasint,omitempty"`
+	// Origin is the serial of the certificate that approves for him, itself or as he has renewed it. An administrator can issue one to any name, so the name is not enough.
+	// Empty: he approves nothing, unless he is a custodian.
+	Origin string `cbor:"2,keyasint,omitempty"`
+}
+
+// Group finds one by name; nil if there is none.
+func (a Access) Group(name string) *Group {
+	g, _ := a.state.groups.Get(name)
+	return g
+}
+
+// Groups lists them by name.
+func (a Access) Groups() []*Group { return a.state.groups.Values() }
+
+// Identity finds somebody who has had a certificate, a token or a session; nil if there is none.
+func (a Access) Identity(id Actor) *Identity {
+	i, _ := a.state.identities.Get(id)
+	return i
+}
+
+// Origins lists the certificates that were issued to somebody and are valid, themselves or by a renewal.
+func (a Access) Origins(who Who) []string {
+	var all []string
+	for _, c := range a.state.certificates.Values() {
+		if c.Token == nil && c.valid(a.state.now) && WhoOf(ActorOf(a.state.cluster.ID, c.Role, c.Name)) == who {
+			all = append(all, c.origin())
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// ChangeGroup adds members to a group and removes others. A group begins with its first member, and ends with its last unless a grant names it.
+type ChangeGroup struct {
+	Name   string   `cbor:"1,keyasint,omitempty"`
+	Add    []Member `cbor:"2,keyasint,omitempty"` // one who is a member gets the new Origin
+	Remove []Who    `cbor:"3,keyasint,omitempty"`
+	Reason string   `cbor:"4,keyasint,omitempty"`
+}
+
+func (c ChangeGroup) urgent() bool       { return len(c.Add) == 0 }
+func (c ChangeGroup) grows(*State) bool  { return len(c.Add) > 0 }
+func (c ChangeGroup) basis(s *State) any { return s.Access().Group(c.Name) }
+
+// apply is always a restriction, because a deny may name the group. New approvers are approved by the present ones, or an administrator could appoint his own.
+func (c ChangeGroup) apply(x *execution) error {
+	next, err := c.changed(x)
+	if err != nil {
+		return err
+	}
+	grants := x.state.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
+	gives := slices.ContainsFunc(grants, func(g *Grant) bool { return g.Deny && len(c.Remove) > 0 || !g.Deny && len(c.Add) > 0 })
+	if err := x.demandIf(gives, approveGrant); err != nil {
+		return err
+	}
+	for _, rule := range x.state.Approvals().naming(c.Name) {
+		if len(c.Add) > 0 {
+			err = x.need("group "+c.Name+" approves "+rule.Operation, rule)
+		} else if n := len(x.state.Approvals().living(rule, &next)); n < int(rule.Quorum) && n < len(x.state.Approvals().living(rule, nil)) && !x.alone {
+			err = refuse(CodeConflict, "%s needs %s, and only %d could approve then: add somebody first. To stop an approver at once, revoke his certificate", rule.Operation, rule.Quota(), n)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	x.state.access = new(accessIndex)
+	if x.state.groups.Set(c.Name, &next); len(next.Members)+len(grants)+len(x.state.Approvals().naming(c.Name)) == 0 {
+		x.state.groups.Delete(c.Name)
+	}
+	for _, who := range c.Remove {
+		x.emit(Event{Subject: "group/" + c.Name, From: "member", Reason: c.Reason, Detail: "who=" + string(who)})
+	}
+	for _, m := range c.Add {
+		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: "who=" + string(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")})
+	}
+	return nil
+}
+
+// changed returns the group as it will be.
+func (c ChangeGroup) changed(x *execution) (Group, error) {
+	next := Group{Name: c.Name, Revision: x.index}
+	if err := cmp.Or(ValidPersonName(c.Name), ValidReason(c.Reason)); err != nil {
+		return next, err
+	}
+	switch was := x.state.Access().Group(c.Name); {
+	case c.Name == CustodiansGroup:
+		return next, invalid("group %s is built in: the roster says who is in it", c.Name)
+	case len(c.Add)+len(c.Remove) == 0 || len(c.Add) > MaxMembers:
+		return next, invalid("a change of a group names 1 to %d members", MaxMembers)
+	case was != nil:
+		next.Members = slices.Clone(was.Members)
+	case x.state.groups.Len() >= MaxGroups:
+		return next, refuse(CodeLimit, "there are %d groups, which is the limit", MaxGroups)
+	}
+	for _, who := range c.Remove {
+		i := slices.IndexFunc(next.Members, func(m Member) bool { return m.Who == who })
+		if i < 0 {
+			return next, refuse(CodeNotFound, "group %s has no member %s", c.Name, clip(string(who)))
+		}
+		next.Members = slices.Delete(next.Members, i, i+1)
+	}
+	for _, m := range c.Add {
+		if err := m.check(x); err != nil {
+			return next, err
+		}
+		if slices.Contains(next.Members, m) {
+			return next, refuse(CodeExists, "%s is in group %s already", m.Who, c.Name)
+		}
+		next.Members = append(slices.DeleteFunc(next.Members, func(have Member) bool { return have.Who == m.Who }), m)
+	}
+	if len(next.Members) > MaxMembers {
+		return next, refuse(CodeLimit, "a group has at most %d members", MaxMembers)
+	}
+	slices.SortFunc(next.Members, func(a, b Member) int { return cmp.Compare(a.Who, b.Who) })
+	return next, nil
+}
+
+func (m Member) check(x *execution) error {
+	who, err := ParseWho(string(m.Who))
+	switch {
+	case err != nil:
+		return err
+	case who != m.Who || who.IsGroup():
+		return invalid("a member is one identity, and %s is none", m.Who)
+	case x.alone:
+		return nil
+	case m.Origin != "" && !slices.Contains(x.state.Access().Origins(who), m.Origin):
+		return refuse(CodeNotFound, "%s has no valid certificate that was issued as %s; see conclave pki list", who, clip(m.Origin))
+	}
+	return who.known(x.state)
+}
+
+// takes is what a restore repeats: removals, and of additions only the denials that came with them.
+func (c ChangeGroup) takes(s *State) (parts []Command) {
+	grants := s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
+	if slices.ContainsFunc(grants, func(g *Grant) bool { return !g.Deny }) || len(s.Approvals().naming(c.Name)) > 0 {
+		for _, g := range grants {
+			for _, m := range c.Add {
+				if own := (Grant{Rule: g.Rule}); g.Deny && m.Who.role() != RoleCustodian {
+					own.Who = m.Who
+					parts = append(parts, ChangeGrants{Add: []Grant{own}, Reason: c.Reason})
+				}
+			}
+		}
+	} else { // being in it gives nothing, and a later deny may name it
+		for _, m := range c.Add {
+			parts = append(parts, ChangeGroup{Name: c.Name, Add: []Member{m}, Reason: c.Reason})
+		}
+	}
+	for _, who := range c.Remove {
+		parts = append(parts, ChangeGroup{Name: c.Name, Remove: []Who{who}, Reason: c.Reason})
+	}
+	return parts
+}

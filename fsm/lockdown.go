@@ -1,0 +1,147 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// maxLockdowns at a time: every use that is not remembered looks through them.
+const maxLockdowns = 64
+
+// Selector chooses keys by one of class, label and owner.
+type Selector struct {
+	Class string `cbor:"1,keyasint,omitempty"`
+	Label Label  `cbor:"2,keyasint,omitzero"` // of the label users one name is enough
+	Owner Who    `cbor:"3,keyasint,omitempty"`
+}
+
+// String is the selector as a flag of the command line.
+func (s Selector) String() string {
+	switch {
+	case s.Class != "":
+		return "--class " + s.Class
+	case s.Owner != "":
+		return "--owner " + string(s.Owner)
+	}
+	return "--label " + s.Label.Name + "=" + s.Label.Value
+}
+
+// Chooses never takes the cluster's own keys.
+func (s Selector) Chooses(k *Key) bool {
+	return !k.Name.Own() && (k.Class == s.Class || s.Owner != "" && WhoOf(k.Owner) == s.Owner || slices.Contains(k.Labels, s.Label) || s.Label.Name == UsersLabel && k.MayUse(s.Label.Value))
+}
+
+func (s Selector) concerns(_ *State, r *Resource) {
+	if r.Scopes = []Scope{Everything}; s == (Selector{Class: s.Class}) {
+		r.Scopes[0] = ScopeOfClass(s.Class)
+	}
+}
+
+// Lockdown suspends all keys that a selector chooses, later ones too. It stands beside their states, so one entry does it for a million keys, and lifting it
+// leaves each key as it was.
+type Lockdown struct {
+	Selector `cbor:"1,keyasint,omitzero"`
+	Reason   string `cbor:"2,keyasint,omitempty"`
+	By       Actor  `cbor:"3,keyasint,omitempty"`
+	At       Time   `cbor:"4,keyasint,omitempty"`
+	Index    uint64 `cbor:"5,keyasint,omitempty"`
+}
+
+// Lockdown finds one that a key is under; nil if there is none.
+func (c *Cluster) Lockdown(k *Key) *Lockdown {
+	if i := slices.IndexFunc(c.Lockdowns, func(l Lockdown) bool { return l.Chooses(k) }); i >= 0 {
+		return &c.Lockdowns[i]
+	}
+	return nil
+}
+
+// permit is what a lockdown leaves of a use: what the class allows for a suspended key.
+func (l *Lockdown) permit(p Permission, op Action, c Class, reason string) Permission {
+	suspended := Permit(op, c, KeyVersion{State: StateSuspended}, reason)
+	if !suspended.Allowed {
+		return denyUse(CodeState, "the key is suspended by a lockdown (%s); it ends with approval: conclave lockdown lift %s", clip(l.Reason), l.Selector)
+	}
+	p.Warning = cmp.Or(p.Warning, suspended.Warning)
+	return p
+}
+
+// StartLockdown begins one. If the selector has one already it gets the new reason, and what was approved to lift it no longer counts.
+type StartLockdown struct {
+	Selector `cbor:"1,keyasint,omitzero"`
+	Reason   string `cbor:"2,keyasint,omitempty"`
+}
+
+func (c StartLockdown) apply(x *execution) error {
+	if c.Selector != (Selector{Class: c.Class}) && c.Selector != (Selector{Label: c.Label}) && c.Selector != (Selector{Owner: c.Owner}) || c.Selector == (Selector{}) {
+		return invalid("a lockdown names one class, label or owner")
+	}
+	if strings.TrimSpace(c.Reason) == "" {
+		return invalid("a lockdown needs a reason (--reason): it is evidence for auditors")
+	}
+	if err := ValidReason(c.Reason); err != nil {
+		return err
+	}
+	keys := 0
+	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+		if c.Chooses(k) {
+			keys++
+		}
+		return true
+	})
+	others := c.others(x.state)
+	switch {
+	case keys == 0 && !x.alone:
+		return refuse(CodeNotFound, "%s chooses no key, so nothing was suspended; see conclave key list -o wide", clip(c.Selector.String()))
+	case len(others) >= maxLockdowns:
+		return refuse(CodeLimit, "there are %d lockdowns, which is the limit: suspend these keys with conclave bulk suspend", maxLockdowns)
+	}
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	x.state.cluster.Lockdowns = append(others, Lockdown{c.Selector, c.Reason, x.entry.Actor, x.state.now, x.index})
+	x.emit(Event{Subject: clusterSubject, To: StateSuspended.String(), Reason: c.Reason, Detail: fmt.Sprintf("%s keys=%d", c.Selector, keys)})
+	return nil
+}
+
+func (s Selector) others(state *State) []Lockdown {
+	return slices.DeleteFunc(slices.Clone(state.cluster.Lockdowns), func(l Lockdown) bool { return l.Selector == s })
+}
+
+// LiftLockdown ends one, and always needs approval.
+type LiftLockdown struct {
+	Selector `cbor:"1,keyasint,omitzero"`
+	Reason   string `cbor:"2,keyasint,omitempty"`
+}
+
+func (c LiftLockdown) basis(s *State) any {
+	return slices.DeleteFunc(slices.Clone(s.cluster.Lockdowns), func(l Lockdown) bool { return l.Selector != c.Selector })
+}
+
+func (c LiftLockdown) apply(x *execution) error {
+	others := c.others(x.state)
+	if len(others) == len(x.state.cluster.Lockdowns) {
+		return refuse(CodeNotFound, "there is no lockdown %s; see conclave lockdown list", clip(c.Selector.String()))
+	}
+	if err := cmp.Or(ValidReason(c.Reason), x.demandIf(true, approveLift)); err != nil {
+		return err
+	}
+	if err := x.restrictAll(); err != nil { // who hears that it is done finds the keys usable on every node
+		return err
+	}
+	x.state.cluster.Lockdowns = others
+	x.emit(Event{Subject: clusterSubject, From: StateSuspended.String(), Reason: c.Reason, Detail: c.Selector.String()})
+	return nil
+}
+
+// keepLockdowns: to take a key out of a lockdown, by another class, label or owner, is to lift it for that key.
+func (x *execution) keepLockdowns(was, is *Key) error {
+	if slices.ContainsFunc(x.state.cluster.Lockdowns, func(l Lockdown) bool { return l.Chooses(was) && !l.Chooses(is) }) {
+		if x.alone {
+			return refuse(CodeConflict, "key %s would leave a lockdown, and a restore repeats only what takes rights away", was.Name)
+		}
+		return x.need("the key would leave a lockdown", x.state.Approvals().Rule(approveLift))
+	}
+	return nil
+}

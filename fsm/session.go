@@ -1,0 +1,203 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// Limits of sessions.
+const (
+	// MaxSessionLife is short because the cluster does not hear whom a provider has dismissed.
+	MaxSessionLife = 24 * time.Hour
+	// MaxSessionGroups of one session: each decision looks through them.
+	MaxSessionGroups = 256
+
+	maxSessions    = 20_000 // they stand among the certificates, and must leave room for those
+	maxOwnSessions = 512    // of one identity: the pods of a large service, each with an old one and a new one
+)
+
+// Provider is an OpenID Connect issuer, or another one of JWTs with discovery. It is a ForeignAuthority whose people show a token instead of a certificate.
+// Certificates are then those by which its TLS server is known (none: the system's), and MaxLife is how long a session lasts.
+type Provider struct {
+	Issuer   string   `cbor:"1,keyasint,omitempty"` // https URL; it never changes
+	Audience string   `cbor:"2,keyasint,omitempty"` // that tokens must name; the client id for people who log in
+	Scopes   []string `cbor:"3,keyasint,omitempty"` // that a login asks for beside openid
+
+	// Claims are named by paths with slashes between, such as kubernetes.io/serviceaccount/uid.
+	SubjectClaim  string  `cbor:"4,keyasint,omitempty"` // that is never given to another person; it never changes
+	IdentityClaim string  `cbor:"5,keyasint,omitempty"` // by which grants and logs call him
+	GroupsClaim   string  `cbor:"6,keyasint,omitempty"`
+	Require       []Label `cbor:"7,keyasint,omitempty"` // claims that must have these values, sorted
+
+	// A token with one of these values has shown a second factor.
+	FactorAMR []string `cbor:"8,keyasint,omitempty"`
+	FactorACR []string `cbor:"9,keyasint,omitempty"`
+}
+
+func (p *Provider) check(life time.Duration) error {
+	texts := slices.Concat(p.Scopes, p.FactorAMR, p.FactorACR, []string{p.Issuer, p.Audience, p.SubjectClaim, p.IdentityClaim, cmp.Or(p.GroupsClaim, "none")})
+	for _, claim := range p.Require {
+		texts = append(texts, claim.Name, claim.Value)
+	}
+	if len(texts) > 64 || slices.Contains(texts, "") {
+		return invalid("a provider has an issuer, an audience, claims for subject and identity, and at most 64 values in all, of which none is empty")
+	}
+	for _, text := range texts {
+		if err := validText("a setting of the provider", text, maxTemplate); err != nil {
+			return err
+		}
+	}
+	if life < time.Minute || life > MaxSessionLife {
+		return invalid("a session lasts one minute to %s, not %s: the cluster does not hear whom the provider dismisses", MaxSessionLife, life)
+	}
+	return nil
+}
+
+// Session is what an API token has that came of a login.
+type Session struct {
+	Vouched     uint64   `cbor:"1,keyasint,omitempty"` // ForeignAuthority.Since at the login
+	Groups      []string `cbor:"2,keyasint,omitempty"` // as the provider said at the login, sorted
+	FactorUntil Time     `cbor:"3,keyasint,omitempty"`
+}
+
+// Session is zero unless the credential is one.
+func (c Certificate) Session() Session {
+	if c.Token == nil {
+		return Session{}
+	}
+	return c.Token.Session
+}
+
+// person ties a provider's subject to an identity for ever. Whoever gets his name later is another identity, and he stays the same under another name.
+type person struct {
+	Subject string `cbor:"1,keyasint,omitempty"` // the provider's name, and the hash of the claim
+	ID      Actor  `cbor:"2,keyasint,omitempty"`
+}
+
+// OpenSession is a node's word that it has verified a provider's token. The caller has made the secret of the session.
+type OpenSession struct {
+	Provider string      `cbor:"1,keyasint,omitempty"`
+	Subject  string      `cbor:"2,keyasint,omitempty"`
+	Name     string      `cbor:"3,keyasint,omitempty"`
+	Key      Fingerprint `cbor:"4,keyasint,omitzero"` // hash of the secret, as of an API token
+	Session  Session     `cbor:"5,keyasint,omitzero"`
+}
+
+func (OpenSession) by(s *State, from NodeID) bool { return enrolled(s, from) }
+
+// Serial is the id of the session, so a repeated login is the same one.
+func (c OpenSession) Serial() string {
+	sum := sha256.Sum256(domain("session").bytes(c.Key[:]))
+	return hex.EncodeToString(sum[:16])
+}
+
+func (c OpenSession) apply(x *execution) error {
+	a := x.state.Foreign().Authority(c.Provider)
+	if a == nil || a.Provider == nil || a.Since != c.Session.Vouched {
+		return refuse(CodeConflict, "provider %s was changed or removed meanwhile: log in again", clip(c.Provider))
+	}
+	if err := c.check(); err != nil {
+		return err
+	}
+	who, known := c.person(x.state)
+	if d, denied := a.Denies("", strings.TrimPrefix(who.ID.Name(), a.Name+"/")); denied {
+		return refuse(CodeDenied, "%s was denied at index %d; ask an administrator", WhoOf(who.ID), d.Index)
+	}
+	if had := x.state.CertificateRecord(c.Serial()); had != nil {
+		if had.Name != who.ID.Name() || !had.valid(x.state.now) {
+			return refuse(CodeExists, "this secret was used for another session: log in again")
+		}
+		return nil
+	}
+	if err := c.makeRoom(x, who.ID, known); err != nil {
+		return err
+	}
+	x.state.people.Set(who.Subject, &who)
+	identity := Identity{ID: who.ID, Since: x.index, Groups: c.Session.Groups}
+	if was := x.state.Access().Identity(who.ID); was != nil {
+		identity.Since = was.Since
+	}
+	x.state.identities.Set(who.ID, &identity)
+	end := x.state.now.Add(a.MaxLife)
+	c.Session.FactorUntil = min(c.Session.FactorUntil, x.state.now.Add(FactorLife))
+	session := Certificate{
+		Credential: Credential{Serial: c.Serial(), Key: c.Key, NotAfter: end}, Role: RoleForeign, Name: who.ID.Name(), NotBefore: x.state.now, IssuedAt: x.index, By: who.ID,
+		Token: &Token{Terms: warrant.Terms{TTL: a.MaxLife}, Expires: end, Session: c.Session},
+	}
+	x.state.certificates.Set(session.Serial, &session)
+	x.emit(Event{
+		Subject: session.subject(), SubjectID: session.Serial, To: "valid",
+		Detail: fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s", session.Name, c.Subject, joined(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end),
+	})
+	return nil
+}
+
+func (c OpenSession) check() error {
+	switch {
+	case !IsForeignName(c.Name) || strings.Contains(c.Name, "~") || len(c.Name) > maxShort-8:
+		return invalid("the provider calls you %q, which is no name here: those have at most %d letters, digits and ._-@:+/|", clip(c.Name), maxShort-8)
+	case len(c.Session.Groups) > MaxSessionGroups || slices.ContainsFunc(c.Session.Groups, func(g string) bool { return !IsForeignName(g) }):
+		return invalid("a session has at most %d groups, each with a name that a grant can have", MaxSessionGroups)
+	case c.Key == Fingerprint{} || c.Subject == "":
+		return invalid("a session has a subject, and the hash of a secret")
+	}
+	return validText("the subject", c.Subject, maxActor)
+}
+
+// person finds who logs in. A newcomer whose name was somebody else's is NAME~2, and has none of that one's rights.
+func (c OpenSession) person(s *State) (_ person, known bool) {
+	subject := fmt.Sprintf("%s/%x", c.Provider, sha256.Sum256([]byte(c.Subject)))
+	if p, known := s.people.Get(subject); known {
+		return *p, true
+	}
+	first := ActorOf(s.cluster.ID, RoleForeign, c.Provider+"/"+c.Name)
+	for id, n := first, 2; ; id, n = Actor(fmt.Sprintf("%s~%d", first, n)), n+1 {
+		if _, taken := s.identities.Get(id); !taken {
+			return person{subject, id}, false
+		}
+	}
+}
+
+// makeRoom forgets the sessions that have expired, unless there are too many others. A revoked one counts until then, so nobody fills the log by logging in and out.
+func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
+	var expired []string
+	all, own := 0, 0
+	for _, t := range x.state.certificates.Values() {
+		switch {
+		case t.Role != RoleForeign:
+		case x.state.now.After(t.NotAfter):
+			expired = append(expired, t.Serial)
+		case t.Name == id.Name():
+			own++
+			fallthrough
+		default:
+			all++
+		}
+	}
+	switch {
+	case own >= maxOwnSessions || all >= maxSessions || x.state.certificates.Len()-len(expired) >= MaxCertificates:
+		return refuse(CodeLimit, "%d sessions of yours and %d in all have not expired yet, which is the limit: keep a session instead of logging in for each call", own, all)
+	case !known && x.state.identities.Len() >= MaxIdentities*4/5: // the rest is for those whom administrators name
+		return refuse(CodeLimit, "%d people and programs are known, which is the limit: names are never given away", x.state.identities.Len())
+	}
+	for _, serial := range expired {
+		x.state.certificates.Delete(serial)
+	}
+	return nil
+}
+
+// endSessions revokes those of a provider, or of one of its identities. They stay ended when he is accepted again.
+func (x *execution) endSessions(provider, identity, why string) {
+	for _, t := range x.state.certificates.Values() {
+		if name, of := strings.CutPrefix(t.Name, provider+"/"); of && t.Role == RoleForeign && t.valid(x.state.now) && (identity == "" || name == identity) {
+			t.revoke(x, why)
+		}
+	}
+}

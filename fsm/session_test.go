@@ -1,0 +1,136 @@
+package fsm_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+func provider(name string) fsm.TrustAuthority {
+	return fsm.TrustAuthority{Authority: fsm.ForeignAuthority{
+		Name: name, MaxLife: time.Hour, Provider: &fsm.Provider{Issuer: "https://id.example", Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "email"},
+	}}
+}
+
+func (s *stage) opening(subject, name, secret string) fsm.OpenSession {
+	return fsm.OpenSession{
+		Provider: "sso", Subject: subject, Name: name, Key: fingerprint(secret), Session: fsm.Session{Vouched: s.m.State().Foreign().Authority("sso").Since, Groups: []string{"pay"}},
+	}
+}
+
+func (s *stage) login(open fsm.OpenSession) caller {
+	s.t.Helper()
+	s.must(open)
+	session := s.recorded(open.Serial())
+	return caller{id: fsm.ActorOf(clusterID, session.Role, session.Name), shown: session.Credential}
+}
+
+func (s *stage) valid(c caller) bool { return s.recorded(c.shown.Serial).RevokedAt == 0 }
+
+// TestALaterPersonOfTheSameNameIsAnother, and the same person stays who he is under another name.
+func TestALaterPersonOfTheSameNameIsAnother(t *testing.T) {
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	first, later, renamed := s.login(s.opening("1", "kim@example.com", "a")), s.login(s.opening("2", "kim@example.com", "b")), s.login(s.opening("1", "kim.lee@example.com", "c"))
+	if first.who() != "sso/kim@example.com" || later.who() != "sso/kim@example.com~2" || renamed.id != first.id {
+		t.Errorf("%s, %s, %s", first.who(), later.who(), renamed.who())
+	}
+	s.expect(fsm.CodeInvalid, s.opening("3", "kim@example.com~2", "d"))
+	s.expect(fsm.CodeInvalid, s.opening("", "kim", "d"))
+	s.expect(fsm.CodeExists, s.opening("2", "kim@example.com", "a"))
+	s.must(s.opening("1", "kim@example.com", "a")) // a repetition
+
+	other := provider("sso")
+	other.Authority.Provider.Issuer = "https://other.example"
+	s.expect(fsm.CodeExists, other)
+	s.must(fsm.DistrustAuthority{Name: "sso"})
+	s.expect(fsm.CodeExists, provider("sso"))
+	for _, spoil := range []func(*fsm.ForeignAuthority){
+		func(a *fsm.ForeignAuthority) { a.MaxLife = 25 * time.Hour }, func(a *fsm.ForeignAuthority) { a.Provider.Audience = "" }, func(a *fsm.ForeignAuthority) { a.Match = "cn:{x}" },
+		func(a *fsm.ForeignAuthority) { a.Name = "administrator" }, func(a *fsm.ForeignAuthority) { a.Provider.Require = []fsm.Label{{Name: "hd", Value: "\n"}} },
+	} {
+		bad := provider("new")
+		spoil(&bad.Authority)
+		s.expect(fsm.CodeInvalid, bad)
+	}
+}
+
+func TestSessionsEndWithTheirIdentity(t *testing.T) {
+	changed := provider("sso")
+	changed.Authority.Provider.Require = []fsm.Label{{Name: "hd", Value: "example.com"}}
+	for _, end := range []fsm.Command{fsm.DenyForeign{Authority: "sso", Identity: "kim"}, fsm.DistrustAuthority{Name: "sso"}, changed} {
+		s := cluster(t, true)
+		s.must(provider("sso"))
+		kim, next := s.login(s.opening("1", "kim", "a")), s.opening("1", "kim", "b")
+		if r := s.must(end); r.Barrier == 0 || s.valid(kim) {
+			t.Errorf("%T: barrier %d, valid %t", end, r.Barrier, s.valid(kim))
+		}
+		if r, _ := s.apply(next); r.Code == fsm.CodeOK {
+			t.Errorf("%T: a login that was verified before it comes after it", end)
+		}
+	}
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	old := s.login(s.opening("1", "kim", "a"))
+	s.clock = s.clock.Add(2 * time.Hour)
+	if s.login(s.opening("1", "kim", "b")); s.m.State().CertificateRecord(old.shown.Serial) != nil {
+		t.Error("a session that has expired is kept")
+	}
+}
+
+func (s *stage) code(c caller, want fsm.Code, right bool) {
+	s.t.Helper()
+	code := fsm.VerifyFactor{Enrolled: s.m.State().Factors().Of(c.id).Index}
+	if right {
+		code.Step = uint64(s.clock.Sub(0) / fsm.FactorStep)
+	}
+	s.by(c, want, code)
+}
+
+func TestSecondFactor(t *testing.T) {
+	s := afterBackup(t).stage
+	ada, twin, enrol := s.holder("a1"), s.hire(fsm.RoleAdministrator, "alice", "a2"), fsm.EnrolFactor{Sealed: []byte("sealed")}
+	class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
+	class.Name, class.MFA = "careful", true
+	s.must(fsm.CreateClass{Class: class})
+	s.must(fsm.SetKeyClass{Name: "k", Class: "careful"})
+	change := func(text string) fsm.Command { return fsm.UpdateKey{Name: "k", Description: &text} }
+	s.by(ada, fsm.CodeDenied, change("one"))
+	s.by(custodian("bo"), fsm.CodeDenied, enrol)
+	s.by(ada, fsm.CodeInvalid, fsm.EnrolFactor{})
+	s.by(ada, fsm.CodeConflict, fsm.VerifyFactor{Step: 1})
+	s.by(ada, fsm.CodeOK, enrol)
+	s.by(ada, fsm.CodeConflict, fsm.VerifyFactor{Enrolled: s.index, Step: 1 << 40})
+	s.code(ada, fsm.CodeOK, true)
+	s.code(twin, fsm.CodeDenied, true) // the same code again
+	s.by(twin, fsm.CodeExists, enrol)
+	s.by(twin, fsm.CodeDenied, change("one"))
+	s.by(ada, fsm.CodeOK, change("one"))
+	s.clock = s.clock.Add(fsm.FactorLife)
+	s.by(ada, fsm.CodeDenied, change("two"))
+
+	for range 5 {
+		s.code(twin, fsm.CodeOK, false)
+	}
+	s.code(ada, fsm.CodeDenied, true)
+	s.clock = s.clock.Add(15 * time.Minute)
+	s.code(ada, fsm.CodeOK, true)
+
+	s.expect(fsm.CodeNotFound, fsm.ResetFactor{Who: "bob"})
+	s.approved(fsm.ResetFactor{Who: ada.who(), Reason: "lost"}, custodian("bo"))
+	s.by(ada, fsm.CodeDenied, change("two"))
+	s.by(ada, fsm.CodeOK, enrol)
+}
+
+// TestAProvidersFactorCountsForMinutes, whatever the node says.
+func TestAProvidersFactorCountsForMinutes(t *testing.T) {
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	open := s.opening("1", "kim", "a")
+	open.Session.FactorUntil = s.clock.Add(time.Hour)
+	kim := s.login(open)
+	if until := s.m.State().Factors().Until(kim.id, kim.shown); until != s.clock.Add(fsm.FactorLife) {
+		t.Errorf("until %s", until)
+	}
+}

@@ -1,0 +1,89 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// GetProvider implements vaultpb.LoginsServer.
+func (s loginsServer) GetProvider(ctx context.Context, r *vaultpb.GetProviderRequest) (*vaultpb.GetProviderReply, error) {
+	a, now, err := s.vault.Logins.Provider(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	p := a.Provider
+	return &vaultpb.GetProviderReply{Name: a.Name, Issuer: p.Issuer, ClientId: p.Audience, Scopes: p.Scopes, FactorAcr: p.FactorACR, Certificates: a.Certificates, Index: now.Applied()}, nil
+}
+
+// Login implements vaultpb.LoginsServer.
+func (s loginsServer) Login(ctx context.Context, r *vaultpb.LoginRequest) (*vaultpb.LoginReply, error) {
+	secret, hash := "", [32]byte{}
+	switch given := r.GetSecretSha256(); len(given) {
+	case 0: // for curl
+		secret, hash = warrant.NewSecret()
+	case len(hash):
+		hash = [32]byte(given)
+	default:
+		return nil, fmt.Errorf("%w: a SHA-256 hash has 32 bytes, and not %d", control.ErrInvalid, len(given))
+	}
+	session, index, err := s.vault.Logins.Login(ctx, r.GetProvider(), r.GetJwt(), hash)
+	reply := &vaultpb.LoginReply{Session: tokenToPB(session), Index: index}
+	if secret != "" {
+		reply.Token = warrant.FormatToken(session.Serial, secret, false)
+	}
+	return reply, err
+}
+
+// EnrolFactor implements vaultpb.LoginsServer.
+func (s loginsServer) EnrolFactor(ctx context.Context, _ *vaultpb.EnrolFactorRequest) (*vaultpb.EnrolFactorReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.EnrolFactorReply, error) {
+		uri, index, err := s.vault.Factors.Enrol(ctx, c)
+		return &vaultpb.EnrolFactorReply{Uri: uri, Index: index}, err
+	})
+}
+
+// VerifyFactor implements vaultpb.LoginsServer.
+func (s loginsServer) VerifyFactor(ctx context.Context, r *vaultpb.VerifyFactorRequest) (*vaultpb.VerifyFactorReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.VerifyFactorReply, error) {
+		until, index, err := s.vault.Factors.Verify(ctx, c, r.GetCode())
+		return &vaultpb.VerifyFactorReply{Until: stamp(until), Index: index}, err
+	})
+}
+
+// ResetFactor implements vaultpb.LoginsServer.
+func (s loginsServer) ResetFactor(ctx context.Context, r *vaultpb.ResetFactorRequest) (*vaultpb.OrderReply, error) {
+	who := fsm.WhoOf(visitorOf(ctx).who.ID)
+	if r.GetWho() != "" {
+		var err error
+		if who, err = fsm.ParseWho(r.GetWho()); err != nil {
+			return nil, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		}
+	}
+	return s.order(ctx, r, fsm.ResetFactor{Who: who, Reason: r.GetReason()})
+}
+
+func providerFromPB(p *vaultpb.Provider) *fsm.Provider {
+	if p == nil {
+		return nil
+	}
+	return &fsm.Provider{
+		Issuer: p.GetIssuer(), Audience: p.GetAudience(), Scopes: p.GetScopes(), SubjectClaim: p.GetSubjectClaim(), IdentityClaim: p.GetIdentityClaim(), GroupsClaim: p.GetGroupsClaim(),
+		Require: each(p.GetRequire(), labelFromPB), FactorAMR: p.GetFactorAmr(), FactorACR: p.GetFactorAcr(),
+	}
+}
+
+func providerToPB(p *fsm.Provider) *vaultpb.Provider {
+	if p == nil {
+		return nil
+	}
+	return &vaultpb.Provider{
+		Issuer: p.Issuer, Audience: p.Audience, Scopes: p.Scopes, SubjectClaim: p.SubjectClaim, IdentityClaim: p.IdentityClaim, GroupsClaim: p.GroupsClaim,
+		Require: each(p.Require, labelToPB), FactorAmr: p.FactorAMR, FactorAcr: p.FactorACR,
+	}
+}

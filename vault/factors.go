@@ -1,0 +1,110 @@
+package vault
+
+import (
+	"context"
+	"encoding/base32"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pquerna/otp/hotp"
+	"github.com/pquerna/otp/totp"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Factors are people's TOTP devices (RFC 6238, with SHA-1 and six digits, which every app has). Their secrets rest under a key of the vault, so it takes an unsealed node to check a code.
+type Factors struct {
+	plane  *control.Plane
+	keys   *Keys
+	crypto *Crypto
+}
+
+// Enrol gives the caller a new secret, as the otpauth URI that apps read. It counts once he has verified a code of it.
+func (f *Factors) Enrol(ctx context.Context, c policy.Principal) (uri string, index uint64, err error) {
+	if err := f.plane.Authorize(ctx, c, fsm.ActionOf(fsm.EnrolFactor{}), fsm.Resource{}); err != nil {
+		return "", 0, err
+	}
+	if err := f.makeKey(ctx); err != nil {
+		return "", 0, err
+	}
+	secret := make([]byte, 20) // RFC 4226 §4
+	defer clear(secret)
+	if err := f.crypto.token.Random(secret); err != nil {
+		return "", 0, err
+	}
+	sealed, err := f.crypto.encrypt(inside(ctx), f.request(fsm.OpSealFactor), secret, Context{"holder": string(c.ID)})
+	if err != nil {
+		return "", 0, err
+	}
+	done, err := f.plane.OrderOnce(ctx, c, fsm.EnrolFactor{Sealed: sealed.Bytes})
+	if err != nil {
+		return "", 0, err
+	}
+	key, err := totp.Generate(totp.GenerateOpts{Issuer: "Conclave", AccountName: strings.ReplaceAll(string(fsm.WhoOf(c.ID)), "/", " "), Secret: secret})
+	if err != nil {
+		return "", 0, err
+	}
+	return key.URL(), done.Index, nil
+}
+
+func (f *Factors) request(op fsm.Action) guard.Request {
+	return guard.Request{Caller: f.plane.Self(f.plane.State()), Op: op, Name: fsm.FactorKey}
+}
+
+// inside is for a result that stays in the node: the caller's connection is not its way out.
+func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
+
+// makeKey makes fsm.FactorKey when the first person enrols.
+func (f *Factors) makeKey(ctx context.Context) error {
+	if f.plane.State().KeyRecord(fsm.FactorKey) != nil {
+		return nil
+	}
+	id := newKeyID()
+	m, err := f.keys.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
+	if err != nil {
+		return err
+	}
+	r, err := f.plane.Report(ctx, NewKey{Name: fsm.FactorKey, Algorithm: hsm.AES256GCM}.command(id, m))
+	if r.Code == fsm.CodeExists { // another node was faster
+		return nil
+	}
+	return err
+}
+
+// Verify checks a code, and returns until when it counts for the caller's credential. The caller learns the verdict only when the log has it, so every guess is counted.
+func (f *Factors) Verify(ctx context.Context, c policy.Principal, code string) (until fsm.Time, index uint64, err error) {
+	s, err := f.plane.CurrentFor(ctx, c, fsm.ActionOf(fsm.VerifyFactor{}), fsm.Resource{})
+	if err != nil {
+		return 0, 0, err
+	}
+	device := s.Factors().Of(c.ID)
+	switch code = strings.ReplaceAll(code, " ", ""); {
+	case device == nil:
+		return 0, 0, fmt.Errorf("%w: you have no second factor; enrol one with: conclave factor enrol", guard.ErrNotFound)
+	case len(code) != 6 || strings.Trim(code, "0123456789") != "":
+		return 0, 0, fmt.Errorf("%w: a code has six digits", control.ErrInvalid)
+	}
+	secret, err := f.crypto.decrypt(inside(ctx), f.request(fsm.OpOpenFactor), Ciphertext{Bytes: device.Sealed, Context: Context{"holder": string(c.ID)}})
+	if err != nil {
+		return 0, 0, err
+	}
+	defer clear(secret.Bytes)
+	now, _ := f.plane.Clock.Known()
+	step := uint64(fsm.TimeOf(now).Sub(0) / fsm.FactorStep)
+	verdict, steps := fsm.VerifyFactor{Enrolled: device.Index}, []uint64{step + 1, step, step - 1} // RFC 6238 §5.2 allows one of drift
+	if i := slices.IndexFunc(steps, func(n uint64) bool { return hotp.Validate(code, n, base32.StdEncoding.EncodeToString(secret.Bytes)) }); i >= 0 {
+		verdict.Step = steps[i]
+	}
+	done, err := f.plane.OrderOnce(ctx, c, verdict)
+	if err == nil && verdict.Step == 0 {
+		err = errWrongCode
+	}
+	return f.plane.State().Factors().Until(c.ID, c.Credential), done.Index, err
+}
+
+var errWrongCode = &control.Refused{Code: fsm.CodeDenied, Message: "the code is wrong; if it keeps being so, check the clock of your device"}

@@ -1,0 +1,104 @@
+package oidc
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+)
+
+// TestKeysFollowTheProvider through a rotation and an outage, by a clock that the test sets.
+func TestKeysFollowTheProvider(t *testing.T) {
+	p, now := oidctest.Start(t), time.Hour
+	client, err := HTTPClient([][]byte{p.Certificate().Raw})
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := &keySet{issuer: p.URL, client: client, now: func() time.Duration { return now }, turn: semaphore.NewWeighted(1)}
+	after := func(d time.Duration, what, token string, good bool) error {
+		t.Helper()
+		now += d
+		_, err := keys.VerifySignature(t.Context(), token)
+		if (err == nil) != good {
+			t.Errorf("%s: %v", what, err)
+		}
+		return err
+	}
+	first := p.Token(nil)
+	_ = after(0, "the first", first, true)
+	p.Rotate()
+	second := p.Token(nil)
+	if _ = after(time.Minute, "a withdrawn key, while the keys are fresh", first, true); p.Fetches.Load() != 1 {
+		t.Errorf("%d fetches", p.Fetches.Load())
+	}
+	_ = after(0, "a new key, at once", second, true)
+	p.Rotate()
+	third := p.Token(nil)
+	now += freshKeys + time.Second
+	_ = after(0, "a known key", third, true)
+	_ = after(askEvery, "a withdrawn key", second, false)
+	p.Away.Store(true)
+	_ = after(staleKeys-time.Minute, "a known key in an outage", third, true)
+	if err := after(2*time.Minute, "a known key in a long outage", third, false); !errors.Is(err, ErrProvider) {
+		t.Error(err)
+	}
+	p.Away.Store(false)
+	_ = after(time.Minute, "afterwards", third, true)
+
+	if keys.client, _ = HTTPClient(nil); keys.client != nil {
+		if _, err := keys.fetch(t.Context()); err == nil {
+			t.Error("a server that nobody vouches for is believed")
+		}
+	}
+	if _, err := client.Get("http://" + p.Listener.Addr().String()); err == nil {
+		t.Error("plain HTTP")
+	}
+}
+
+var byMail = &fsm.Provider{
+	Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "email", GroupsClaim: "realm/roles", Require: []fsm.Label{{Name: "hd", Value: "example.com"}}, FactorAMR: []string{"mfa"}, FactorACR: []string{"gold"},
+}
+
+func said(t testing.TB, more string) (c claims) {
+	for _, text := range []string{`{"sub":"1","email":"Kim@example.com","email_verified":true,"hd":"example.com","realm":{"roles":["web","a b","pay","web",7]}}`, more} {
+		if err := json.Unmarshal([]byte(text), &c); err != nil {
+			t.Skip()
+		}
+	}
+	return c
+}
+
+func TestClaims(t *testing.T) {
+	if open, err := said(t, `{}`).session(byMail); err != nil || open.Name != "kim@example.com" || !slices.Equal(open.Session.Groups, []string{"pay", "web"}) {
+		t.Errorf("%+v, %v", open, err)
+	}
+	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
+		if _, err := said(t, bad).session(byMail); err == nil {
+			t.Errorf("accepted: %s", bad)
+		}
+	}
+	for more, counts := range map[string]bool{
+		`{"amr":["pwd","mfa"],"auth_time":1000}`: true, `{"acr":"gold","auth_time":1000}`: true, `{"amr":["pwd"],"auth_time":1000}`: false, `{"amr":["mfa"],"iat":1000}`: false,
+	} {
+		if open, _ := said(t, more).session(byMail); (open.Session.FactorUntil == fsm.TimeOf(time.Unix(1300, 0))) != counts || !counts && open.Session.FactorUntil != 0 {
+			t.Errorf("%s: until %s", more, open.Session.FactorUntil)
+		}
+	}
+}
+
+// FuzzClaims: whatever a provider has signed, a session has a subject and a name, and groups that grants can name.
+func FuzzClaims(f *testing.F) {
+	f.Add(`{"realm":[{"roles":1}],"auth_time":1e300,"amr":"mfa"}`)
+	f.Fuzz(func(t *testing.T, more string) {
+		open, err := said(t, more).session(byMail)
+		if err == nil && (open.Subject == "" || open.Name == "" || slices.ContainsFunc(open.Session.Groups, func(g string) bool { return !fsm.IsForeignName(g) })) {
+			t.Errorf("%+v", open)
+		}
+	})
+}

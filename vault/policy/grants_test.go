@@ -1,0 +1,131 @@
+package policy_test
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+func rule(who fsm.Who, actions string, scope fsm.Scope) fsm.Rule {
+	return fsm.Rule{Who: who, Actions: strings.Split(actions, ","), Scope: scope}
+}
+
+func with(r fsm.Rule, change func(*fsm.Rule)) fsm.Rule { change(&r); return r }
+
+func denying(r fsm.Rule) fsm.Rule { r.Deny = true; return r }
+
+func (s *stage) grant(rules ...fsm.Rule) {
+	s.t.Helper()
+	var c fsm.ChangeGrants
+	for _, r := range rules {
+		r, err := r.Normal()
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		c.Add = append(c.Add, fsm.Grant{Rule: r})
+	}
+	s.apply(requestID(), c)
+}
+
+// TestGrantsDecide: bob, who is in the group team, decrypts with pay/eu/cards of class standard, from 10.1.2.3, on a Monday at 07:30 UTC, for tenant 7.
+func TestGrantsDecide(t *testing.T) {
+	may := rule("bob", "decrypt", "pay")
+	from := func(n string) func(*fsm.Rule) { return func(r *fsm.Rule) { r.From = []string{n} } }
+	hours := func(h string) func(*fsm.Rule) { return func(r *fsm.Rule) { r.Hours = h } }
+	tenant := func(v string) func(*fsm.Rule) {
+		return func(r *fsm.Rule) { r.Context = []fsm.Label{{Name: "tenant", Value: v}} }
+	}
+	factor := func(r *fsm.Rule) { r.Factor = true }
+	for allowed, cases := range map[bool][][]fsm.Rule{
+		true: {
+			{may}, {rule("bob", "decrypt", "pay/eu/cards")}, {rule("bob", "user", "*")}, {rule("@team", "decrypt", "class:standard")},
+			{with(may, from("10.1.0.0/16"))}, {with(may, hours("mon 08:00-09:00 Europe/Berlin"))}, {with(may, tenant("7"))},
+			{may, denying(rule("bob", "encrypt", "pay"))}, {may, denying(rule("bob", "decrypt", "pay/us"))}, {may, denying(with(may, from("10.2.0.0/16")))}, {may, denying(with(may, tenant("8")))},
+		},
+		false: {
+			{rule("bob", "encrypt", "pay")}, {rule("bob", "decrypt", "pa")}, {rule("bob", "decrypt", "pay/eu/cards/old")}, {rule("eve", "decrypt", "pay")}, {rule("bob", "operator,auditor,security-officer", "*")},
+			{rule("bob", "decrypt", "class:low")}, {with(may, from("10.2.0.0/16"))}, {with(may, hours("mon 08:00-09:00"))}, {with(may, tenant("8"))}, {with(may, factor)},
+			{rule("bob", "decrypt", "pay/eu/cards"), denying(rule("@team", "user", "*"))}, {may, denying(rule("bob", "decrypt", "class:standard"))}, {may, denying(with(may, factor))},
+			{may, denying(with(may, hours("sun 22:00-08:00")))}, {may, denying(with(may, from("no network")))},
+		},
+	} {
+		for _, rules := range cases {
+			s := newStage(t)
+			bob := s.caller(fsm.RoleUser, "bob", "b1")
+			s.caller(fsm.RoleUser, "eve", "b2")
+			s.apply(requestID(), fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: "bob"}}})
+			s.grant(rules...)
+			bob.Call = policy.Call{From: netip.MustParseAddr("10.1.2.3"), At: fsm.TimeOf(time.Date(2026, 1, 5, 7, 30, 0, 0, time.UTC))}
+			on := fsm.Resource{Key: &fsm.Key{Name: "pay/eu/cards", Class: fsm.ClassStandard}, Context: map[string]string{"tenant": "7"}}
+			conditional, err := policy.Decide(s.m.State(), bob, fsm.OpDecrypt, on)
+			if (err == nil) != allowed || !allowed && !errors.Is(err, policy.ErrDenied) {
+				t.Errorf("%v: %v", rules, err)
+			}
+			if last := rules[len(rules)-1]; allowed && conditional != last.Conditional() {
+				t.Errorf("%v: the answer may be remembered: %t", rules, !conditional)
+			}
+		}
+	}
+}
+
+// TestATeamGovernsItsOwnPath, and nothing beside it or above it.
+func TestATeamGovernsItsOwnPath(t *testing.T) {
+	s := newStage(t)
+	lead := s.caller(fsm.RoleUser, "lead", "b1")
+	s.grant(rule("lead", "administrator", "shop"), denying(rule("lead", "administrator", "shop/vault")))
+	granting := func(scopes ...fsm.Scope) (c fsm.ChangeGrants) {
+		for _, scope := range scopes {
+			c.Add = append(c.Add, fsm.Grant{Rule: rule("lead", "key.sign", scope)})
+		}
+		return c
+	}
+	for allowed, commands := range map[bool][]fsm.Command{
+		true: {fsm.CreateKey{Name: "shop/a"}, granting("shop/a", "shop/b"), fsm.StartReview{Scope: "shop/a"}},
+		false: {
+			fsm.CreateKey{Name: "shopping"}, fsm.CreateKey{Name: "shop/vault/a"}, granting("shop/a", "pay"), granting("*"), granting("class:low"), granting("shop"), granting(),
+			fsm.ChangeGroup{Name: "team"}, fsm.CreateClass{}, fsm.RequireApproval{}, fsm.SealCluster{}, fsm.TrustAuthority{}, fsm.StartLockdown{Selector: fsm.Selector{Class: "low"}}, fsm.ReleaseKeys{All: true},
+		},
+	} {
+		for _, c := range commands {
+			if err := policy.Authorize(s.m.State(), lead, fsm.ActionOf(c), s.m.State().Concerned(c)); (err == nil) != allowed {
+				t.Errorf("%T%+[1]v: %v", c, err)
+			}
+		}
+	}
+}
+
+// BenchmarkDecision is one that is not remembered, among 10,000 grants: those of a thousand people, and all of one caller.
+func BenchmarkDecision(b *testing.B) {
+	for _, people := range []int{1000, 1} {
+		s := newStage(b)
+		var caller policy.Principal
+		for i := range people {
+			caller = s.caller(fsm.RoleUser, fmt.Sprint("user", i), fmt.Sprintf("%x", 256+i))
+		}
+		s.apply(requestID(), fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: fsm.WhoOf(caller.ID)}}})
+		s.grant(rule("@team", "verify", "teams"))
+		for first := 0; first < 10_000; first += 100 {
+			var rules []fsm.Rule
+			for i := first; i < first+100; i++ {
+				rules = append(rules, rule(fsm.Who(fmt.Sprint("user", i%people)), "sign,verify", fsm.Scope(fmt.Sprint("teams/t", i))))
+			}
+			s.grant(rules...)
+		}
+		for name, key := range map[string]fsm.KeyName{"allowed": "teams/t9999/api", "refused": "teams/none/api"} {
+			b.Run(fmt.Sprintf("people=%d/%s", people, name), func(b *testing.B) {
+				state, on := s.m.State(), fsm.Resource{Key: &fsm.Key{Name: key, Class: fsm.ClassStandard}}
+				for b.Loop() {
+					if err := policy.Authorize(state, caller, fsm.OpSign, on); (err == nil) != (name == "allowed") {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}

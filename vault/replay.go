@@ -1,0 +1,116 @@
+package vault
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/access"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/usage"
+)
+
+// One call of Replay ends after so many pages of the usage logs, or with so many lines.
+const (
+	replayPages = 50
+	replayLines = 2000
+)
+
+// Replayed is a part of the past, summed up.
+type Replayed struct {
+	Lines      []UseLine
+	Grants     []string  // ids of those through which a use went
+	Needs      fsm.Needs // of the change
+	Unanswered []Unanswered
+	Next       string // empty: there is no more
+	Index      uint64
+}
+
+// UseLine counts uses that differ only in their time.
+type UseLine struct {
+	UseKind
+	Count uint64
+	Last  time.Time
+}
+
+// UseKind is who did what from where.
+type UseKind struct {
+	Who     fsm.Actor
+	Action  fsm.Action
+	Key     fsm.KeyName
+	From    netip.Addr
+	Node    fsm.NodeID
+	Refused string // why the change would have refused it
+}
+
+// Replay sums up the uses that were made. With a change, which is tried and not made, only those that it would refuse and the present state would not.
+func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, change func(*fsm.State) (fsm.Command, error), token string) (out Replayed, err error) {
+	now, err := u.plane.CurrentFor(ctx, c, fsm.ReadUses, fsm.Resource{})
+	if err != nil {
+		return out, err
+	}
+	var then *fsm.State
+	if change != nil {
+		if then, out.Needs, err = u.try(ctx, now, c, change); err != nil {
+			return out, err
+		}
+	}
+	lines, used := map[UseKind]UseLine{}, map[*fsm.Grant]bool{}
+	for range replayPages {
+		page, err := u.List(ctx, c, f, token, control.MaxPage)
+		if err != nil {
+			return out, err
+		}
+		for _, use := range page.Uses {
+			if kind, counts := use.replay(now, then, func(g *fsm.Grant) { used[g] = true }); counts {
+				lines[kind] = UseLine{kind, lines[kind].Count + 1, use.Time}
+			}
+		}
+		token, out.Unanswered = page.Next, page.Unanswered
+		if token == "" || len(lines) >= replayLines {
+			break
+		}
+	}
+	for g := range used {
+		out.Grants = append(out.Grants, g.ID())
+	}
+	out.Lines = slices.SortedFunc(maps.Values(lines), func(a, b UseLine) int { return cmp.Compare(b.Count, a.Count) })
+	out.Next, out.Index = token, now.Applied()
+	return out, nil
+}
+
+// try returns the state that a change would lead to. Whoever may read the usage logs may ask, also about a change that he could not make.
+func (u *Uses) try(ctx context.Context, s *fsm.State, c policy.Principal, change func(*fsm.State) (fsm.Command, error)) (*fsm.State, fsm.Needs, error) {
+	cmd, err := change(s)
+	if err != nil {
+		return nil, fsm.Needs{}, err
+	}
+	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: fsm.RequestID(uuid.Must(uuid.NewV7()).String()), Time: u.plane.Clock.Stamp(ctx)})
+	return then, needs, control.Refusal(r)
+}
+
+// replay says whether a use counts: it was made by a client, and, if there is a state after a change, only that one refuses it.
+func (use Use) replay(now, then *fsm.State, through func(*fsm.Grant)) (UseKind, bool) {
+	from, _ := netip.ParseAddrPort(use.Address)
+	kind := UseKind{Who: fsm.Actor(use.Principal), Action: fsm.Action(use.Action), Key: fsm.KeyName(use.Key), From: from.Addr().Unmap().WithZone(""), Node: use.Node}
+	if use.Kind != usage.KindUse || use.Outcome != usage.Done && use.Outcome != usage.NotVerified || !kind.Action.Deed().Grantable() {
+		return kind, false
+	}
+	past := access.Past{
+		Call: policy.Call{From: kind.From, At: fsm.TimeOf(use.Time)}, Who: kind.Who, Action: kind.Action, Key: kind.Key, Factor: strings.Contains(use.Factors, policy.FactorSecond),
+	}
+	before := past.Replay(now, through)
+	if then == nil {
+		return kind, true
+	}
+	kind.Node, kind.Refused = "", past.Replay(then, func(*fsm.Grant) {})
+	return kind, kind.Refused != "" && (before == "" || strings.HasPrefix(before, "perhaps") && before != kind.Refused)
+}
