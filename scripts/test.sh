@@ -17,6 +17,7 @@ packages=(
   "openssl:openssl:signatures and keys are checked against another implementation"
   "curl:curl:the manual calls the API with it"
   "python3:/usr/bin/python3:and with this"
+  "oathtool:oathtool:second factors are checked against another implementation"
   "softhsm2:softhsm2-util:the PKCS#11 token that everything runs on, too"
   "openssh-client:ssh-keygen:a release is signed, and its signature verified"
   "libnss3:/usr/lib/*/libsoftokn3.so:a PKCS#11 module that does not enforce what it promises and must be refused"

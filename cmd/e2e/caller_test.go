@@ -186,6 +186,14 @@ func b64(t testing.TB, s string) []byte {
 	return b
 }
 
+// has fails unless the call said these words, on either stream.
+func (o outcome) has(words string) error {
+	if !strings.Contains(o.out+o.errors, words) {
+		return fmt.Errorf("no %q in %s", words, o)
+	}
+	return nil
+}
+
 func (o outcome) String() string {
 	return fmt.Sprintf("conclave %s: exit %d", strings.Join(o.args, " "), o.code)
 }
