@@ -221,7 +221,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"authority.deny", "refuse one certificate or identity of a foreign authority, or accept it again", Administrators, Restricts | Rescues | Officers, approveGrant, 0, 53, DenyForeign{}},
 
 	{ReadProvider, "show where to log in; it needs no credential", Everybody, 0, "", 0, 0, nil},
-	{"token.login", "open a session for whom a provider vouches", Members, Reported | Foreseen, "", 0, 83, OpenSession{}},
+	{"token.login", "open a session for whom a provider vouches", Members, Replaces | Reported | Foreseen, "", 0, 83, OpenSession{}},
 
 	{"factor.enrol", "enrol one's own second factor", Everybody, NeedsMaster | Foreseen, "", 0, 84, EnrolFactor{}},
 	{"factor.verify", "show one's own second factor", Everybody, NeedsMaster | Foreseen, "", 0, 85, VerifyFactor{}},

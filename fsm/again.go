@@ -209,6 +209,10 @@ func takes(s *State, c Command) ([]Command, string) {
 			}
 		}
 		return parts, clusterSubject
+	case OpenSession:
+		if _, known := c.person(s); !known && s.Foreign().Authority(c.Provider) != nil {
+			return []Command{c}, foreignSubject(c.Provider)
+		}
 	case ChangeGroup:
 		return c.takes(s), clusterSubject
 	case RequireApproval:

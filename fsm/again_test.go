@@ -234,7 +234,7 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 var takenAgain = map[fsm.Action]fsm.Command{
 	"grant.change": granting(forbid("bob", "sign", "k")), "grant.review": fsm.DecideReview{Revoke: true, Grants: []string{allow("@team", "sign", "k").ID()}},
 	"group.change": fsm.ChangeGroup{Name: "team", Remove: []fsm.Who{"administrator/alice"}}, "approval.require": fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: 1}},
-	"key.lockdown": fsm.StartLockdown{Selector: fsm.Selector{Class: fsm.ClassStandard}, Reason: "r"}, "factor.reset": fsm.ResetFactor{Who: "administrator/alice"},
+	"token.login": fsm.OpenSession{Provider: "corp", Subject: "1", Name: "kim"}, "key.lockdown": fsm.StartLockdown{Selector: fsm.Selector{Class: fsm.ClassStandard}, Reason: "r"}, "factor.reset": fsm.ResetFactor{Who: "administrator/alice"},
 	fsm.ActionSuspend: fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "r"}, fsm.ActionDeactivate: fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "r"},
 	fsm.ActionCompromise: fsm.ChangeKey{Name: "k", Action: fsm.ActionCompromise, Reason: "r"}, fsm.ActionRevoke: fsm.ChangeKey{Name: "k", Action: fsm.ActionRevoke, Reason: "superseded"},
 	fsm.ActionDestroy: fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy}, "key.update": fsm.UpdateKey{Name: "k", NeverExportable: true},

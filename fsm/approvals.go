@@ -121,11 +121,10 @@ func (as Approvals) Rules() (all []Approval) {
 func (as Approvals) For(d *Deed, c *Class) []Approval {
 	all := []Approval{as.Rule(d.Approval)}
 	if c != nil && d.Approval != "" {
-		own := c.Approval(d.Approval)
-		if own.Quorum == 0 && d.Has(Counted) { // an export is a use, too
-			own = c.Approval(ApprovalUse)
-		}
-		all = append(all, own)
+		all = append(all, c.Approval(d.Approval))
+	}
+	if c != nil && d.Approval != "" && d.Approval != ApprovalUse && d.Has(Counted) { // an export is every use at once
+		all = append(all, c.Approval(ApprovalUse))
 	}
 	return slices.DeleteFunc(all, func(a Approval) bool { return a.Quorum == 0 })
 }
@@ -301,6 +300,22 @@ func (x *execution) demand(class string, a Action) error {
 		return refuse(CodeDenied, "class %s needs a second factor for %s: %s", c.Name, a.Verb(), ShowFactor)
 	}
 	return x.need("", x.state.Approvals().For(a.Deed(), &c)...)
+}
+
+func (x *execution) demandAll(class string, all []Action) (err error) {
+	for _, a := range all {
+		err = cmp.Or(err, x.demand(class, a))
+	}
+	return err
+}
+
+// demandFactor is for who lets somebody in. If he has a second factor he shows it, or a thief of his certificate would make a new identity, and enrol a device for that.
+func (x *execution) demandFactor() error {
+	factors, who := x.state.Factors(), x.entry.Actor
+	if f := factors.Of(who); f != nil && f.Step != 0 && !x.alone && !factors.Until(who, x.entry.Credential).After(x.state.now) {
+		return refuse(CodeDenied, "you have a second factor, and letting somebody in needs it: %s", ShowFactor)
+	}
+	return nil
 }
 
 // demandIf asks for the cluster's approval of an operation, if the command is one of that kind.

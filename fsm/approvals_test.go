@@ -411,3 +411,77 @@ func TestLockdown(t *testing.T) {
 	s.must(fsm.StartLockdown{Selector: fsm.Selector{Label: fsm.Label{Name: "users", Value: "bob"}}, Reason: "theft"})
 	s.approved(fsm.UpdateKey{Name: "k", SetLabels: []fsm.Label{{Name: "users", Value: "ada"}}}, custodian("cy")) // it would leave the lockdown
 }
+
+// TestNoDetourSavesAnApproval: what amounts to an operation waits like it.
+func TestNoDetourSavesAnApproval(t *testing.T) {
+	for operation, detours := range map[string][]func(*stage, fsm.Class) fsm.Command{
+		"deactivate": {
+			func(_ *stage, c fsm.Class) fsm.Command {
+				c.OriginatorPeriod = 400 * 24 * time.Hour
+				return fsm.UpdateClass{Class: c}
+			},
+			func(s *stage, c fsm.Class) fsm.Command {
+				c.Name, c.OriginatorPeriod = "short", 400*24*time.Hour
+				s.must(fsm.CreateClass{Class: c})
+				return fsm.SetKeyClass{Name: "k", Class: c.Name}
+			},
+		},
+		"rotate": {
+			func(*stage, fsm.Class) fsm.Command { return fsm.UpdateKey{Name: "k", RotateEvery: new(48 * time.Hour)} },
+			func(_ *stage, c fsm.Class) fsm.Command { c.RotateUses = 1; return fsm.UpdateClass{Class: c} },
+		},
+		"resume": {func(s *stage, _ fsm.Class) fsm.Command {
+			s.must(ofK(fsm.ActionSuspend, 0, "theft"))
+			return fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1), Suspended: true}
+		}},
+		"create": {func(s *stage, c fsm.Class) fsm.Command {
+			s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("n")), Name: "n", Algorithm: "ed25519", Material: material(1)})
+			return fsm.SetKeyClass{Name: "n", Class: c.Name}
+		}},
+	} {
+		for _, detour := range detours {
+			s := afterBackup(t).stage
+			class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
+			class.Name = "mine"
+			s.must(fsm.CreateClass{Class: class})
+			s.must(fsm.SetKeyClass{Name: "k", Class: class.Name})
+			class.Approvals = []fsm.Approval{{Operation: operation, Quorum: 1}}
+			s.must(fsm.UpdateClass{Class: class})
+			s.approved(detour(s, class), custodian("bo"))
+		}
+	}
+}
+
+// TestAnExportIsAUse: a rule for exports comes beside that for uses, and never in its place.
+func TestAnExportIsAUse(t *testing.T) {
+	class := fsm.Class{Approvals: []fsm.Approval{{Operation: "export", Quorum: 1, Groups: []string{"puppets"}}, {Operation: fsm.ApprovalUse, Quorum: 2}}}
+	if needs := fsm.New().State().Approvals().For(fsm.OpExport.Deed(), &class); len(needs) != 2 {
+		t.Errorf("%v", needs)
+	}
+}
+
+// TestAGroupIsNotFilledAfterItsApproval: until the command is executed nothing names the group, so nobody is asked about new members.
+func TestAGroupIsNotFilledAfterItsApproval(t *testing.T) {
+	for _, command := range []fsm.Command{granting(allow("@team", "sign", "k")), fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: 1, Groups: []string{"team"}}}} {
+		b := newBoard(t)
+		puppet := b.hire(fsm.RoleUser, "puppet", "c1")
+		b.must(fsm.ChangeGroup{Name: "team", Add: []fsm.Member{b.olga.member()}})
+		b.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "grant", Quorum: 2, Groups: []string{"officers"}}})
+		id := b.asks(command)
+		if why := b.m.State().Approvals().Request(id).Why; !strings.Contains(why, "@team has 1 members (olga)") {
+			t.Errorf("approvers read %q", why)
+		}
+		b.approve(id, b.olga, b.omar)
+		b.must(fsm.ChangeGroup{Name: "team", Add: []fsm.Member{puppet.member()}})
+		b.expect(fsm.CodeConflict, command)
+	}
+}
+
+func TestALockdownStopsAPartnersKey(t *testing.T) {
+	s := afterBackup(t).stage
+	s.must(partnersKey("p", 1))
+	s.must(fsm.StartLockdown{Selector: fsm.Selector{Class: fsm.ClassStandard}, Reason: "theft"})
+	if k := s.key("p"); s.m.State().Permit(fsm.OpVerify, &k, k.Versions[0], "").Allowed {
+		t.Error("it verifies")
+	}
+}

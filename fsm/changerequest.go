@@ -148,7 +148,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 	if err != nil || len(command) > maxRequested {
 		return nil, invalid("a command that needs approval has at most %d bytes: make several", maxRequested)
 	}
-	return &ChangeRequest{Needs: needs, Why: trial.probe.Why, By: x.entry.Actor, Request: warrant.Request{
+	return &ChangeRequest{Needs: needs, Why: x.why(trial.probe.Why), By: x.entry.Actor, Request: warrant.Request{
 		Requester: string(x.entry.Actor), Epoch: x.state.cluster.Epoch, Index: x.index, Expires: int64(x.state.now.Add(RequestLife)), Command: command, Basis: x.basis(needs),
 	}}, nil
 }
@@ -164,7 +164,46 @@ func (x *execution) basis(needs []Approval) [32]byte {
 	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {
 		all = append(all, c.basis(x.state))
 	}
-	return sha256.Sum256(must(encoding.Marshal(all)))
+	return sha256.Sum256(must(encoding.Marshal(append(all, x.named()))))
+}
+
+// named are the groups to which the command gives a right or a say. Approvers sign for the members that they have now.
+func (x *execution) named() (all []*Group) {
+	var names []string
+	switch c := x.entry.Command.(type) {
+	case ChangeGrants:
+		for _, g := range c.Add {
+			if g.Who.IsGroup() {
+				names = append(names, string(g.Who[1:]))
+			}
+		}
+	case RequireApproval:
+		names = c.Rule.Groups
+	case UpdateClass:
+		for _, a := range c.Class.Approvals {
+			names = append(names, a.Groups...)
+		}
+	}
+	for _, name := range names {
+		if g := x.state.Access().Group(name); g != nil && !slices.Contains(all, g) {
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// why is what approvers must know beside the command.
+func (x *execution) why(first string) string {
+	const shown = 8
+	all, groups := []string{first}, x.named()
+	for _, g := range groups[:min(shown, len(groups))] {
+		var members []Who
+		for _, m := range g.Members[:min(shown, len(g.Members))] {
+			members = append(members, m.Who)
+		}
+		all = append(all, fmt.Sprintf("@%s has %d members (%s)", g.Name, len(g.Members), joined(members)))
+	}
+	return strings.TrimPrefix(strings.Join(all, "; "), "; ")
 }
 
 func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
@@ -216,7 +255,7 @@ func (r *ChangeRequest) waiting(s *State) error {
 	}
 	why := ""
 	if r.Why != "" {
-		why = r.Why + ", so "
+		why = r.Why + "; "
 	}
 	return &refusal{code: CodeNeedsApproval, request: r.ID(), message: fmt.Sprintf("%snothing was done yet: request %s needs %s", why, r.ID(), strings.Join(missing, ", and "))}
 }

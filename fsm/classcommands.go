@@ -36,7 +36,13 @@ func (c UpdateClass) basis(s *State) any { return s.Classes().Record(c.Class.Nam
 func (c DeleteClass) basis(s *State) any { return s.Classes().Record(c.Name) }
 
 func (c SetKeyClass) concerns(s *State, r *Resource) {
-	r.NewUsers = r.Key != nil && s.Access().widens(r.Key.Class, c.Class)
+	if is, known := s.Classes().Get(c.Class); known && r.Key != nil {
+		was, _ := s.Classes().Get(r.Key.Class)
+		r.Also = is.hastens(was)
+	}
+	if r.Key != nil && s.Access().widens(r.Key.Class, c.Class) {
+		r.Also = append(r.Also, ActionGrant)
+	}
 }
 
 // widens reports whether somebody may gain a right to a key that moves from one class to another.
@@ -128,7 +134,10 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 	if err := cmp.Or(is.attainable(x, was), x.demand(was.Name, x.deed.Action)); err != nil {
 		return err
 	}
-	if len(lowered) > 0 { // and whoever no longer has to approve something approves that
+	if err := x.demandAll(was.Name, is.hastens(was)); err != nil {
+		return err
+	}
+	if len(lowered) > 0 { // a rule that is dropped or lowered is approved by its own approvers
 		dropped := slices.DeleteFunc(slices.Clone(was.Approvals), func(a Approval) bool { return !is.Approval(a.Operation).lower(a) })
 		if err := x.need(strings.Join(lowered, ", ")+" would be lower than in class "+was.Name, append(dropped, rule)...); err != nil {
 			return err
@@ -156,6 +165,17 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 		words = append(words, "…")
 	}
 	return refuse(CodeConflict, "%d versions of keys stand against class %s (%s): rotate them away, or destroy them, or choose another class", n, is.Name, strings.Join(words, "; "))
+}
+
+// hastens lists what happens to keys sooner than in another class: a period is a date for each of them.
+func (is Class) hastens(was Class) (all []Action) {
+	if longer(was.OriginatorPeriod, is.OriginatorPeriod) || longer(was.RecipientPeriod, is.RecipientPeriod) {
+		all = append(all, ActionDeactivate)
+	}
+	if longer(was.RotateEvery, is.RotateEvery) || longer(was.RotateUses, is.RotateUses) {
+		all = append(all, ActionOf(RotateKey{}))
+	}
+	return all
 }
 
 // attainable refuses approvals that nobody could give, unless the class before had them, too.
@@ -229,6 +249,12 @@ func (c SetKeyClass) apply(x *execution) error {
 		return refuse(CodeExists, "key %s is of class %s already", k.Name, is.Name)
 	}
 	if err := x.checkClassChange(is, was, c.Reason, func(yield func(*Key) bool) { yield(&k) }); err != nil {
+		return err
+	}
+	if deny := x.denied(func(g *Grant) bool { return g.Scope == ScopeOfClass(was.Name) }); deny != nil {
+		return refuse(CodeDenied, "an administrator's deny (%s) names class %s, so only an administrator takes a key out of it", deny.ID(), was.Name)
+	}
+	if err := x.need("", is.Approval(DeedOf(CreateKey{}).Approval)); err != nil { // else a key is made in another class, and moved
 		return err
 	}
 	moved := k

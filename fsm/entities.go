@@ -199,6 +199,7 @@ type Identity struct {
 	// Issuer is set where ID is a foreign authority's name: whose word its people's names rest on, see ForeignAuthority.issuer.
 	Issuer string   `cbor:"3,keyasint,omitempty"`
 	Groups []string `cbor:"4,keyasint,omitempty"` // as his provider said at his last login: for questions about him, never for a right
+	Called string   `cbor:"5,keyasint,omitempty"` // what his provider called him then: a denial of that name is his, too
 }
 
 // Custodian is a member of a roster.

@@ -309,7 +309,7 @@ func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permissio
 	class, _ := s.Classes().Get(k.Class)
 	p := PermitFor(op, class, k, v, reason)
 	if l := s.cluster.Lockdown(k); p.Allowed && l != nil {
-		p = l.permit(p, op, class, reason)
+		p = l.permit(p, op, class, k, reason)
 	}
 	if !p.Allowed || !s.cluster.Hold.Holds(k) {
 		return p

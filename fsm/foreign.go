@@ -165,7 +165,7 @@ func (c TrustAuthority) apply(x *execution) error {
 	case known && before == nil && !c.Returning:
 		return refuse(CodeExists, "%s was trusted before, and grants and labels may still name its people: if it is the same one, say so (--returning); else take another name", a.Name)
 	}
-	if err := cmp.Or(x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
+	if err := cmp.Or(x.demandFactor(), x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
 		return err
 	}
 	if !known {
@@ -313,32 +313,41 @@ func (c DenyForeign) apply(x *execution) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	e := Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: "accepted", To: "denied", Reason: c.Reason, Detail: "serial=" + c.Serial + " identity=" + c.Identity}
-	at := slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Serial == c.Serial && d.Identity == c.Identity })
+	names := []string{c.Identity}
+	if a.Provider != nil && c.Serial == "" {
+		names = x.state.Foreign().meant(&a, c.Identity)
+	}
+	at := func(name string) int {
+		return slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Serial == c.Serial && d.Identity == name })
+	}
+	first, fresh := at(names[0]), slices.DeleteFunc(slices.Clone(names), func(name string) bool { return at(name) >= 0 })
 	switch {
-	case c.Undo && at < 0:
+	case c.Undo && first < 0:
 		return refuse(CodeNotFound, "authority %s has no denial of serial %q, identity %q", a.Name, c.Serial, c.Identity)
-	case !c.Undo && at >= 0:
-		x.result.Barrier = a.Denied[at].Index
+	case !c.Undo && len(fresh) == 0:
+		x.result.Barrier = a.Denied[first].Index
 		return nil
-	case !c.Undo && len(a.Denied) >= MaxDenials:
+	case !c.Undo && len(a.Denied)+len(fresh) > MaxDenials:
 		return refuse(CodeLimit, "%d certificates and identities of %s are denied, which is the limit: undo those that have ended, or distrust the authority", len(a.Denied), a.Name)
 	}
 	if err := cmp.Or(x.demandIf(c.Undo, approveGrant), x.roomForBarrier()); err != nil {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged
+	told := func(from, to, name string) {
+		x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: to, Reason: c.Reason, Detail: "serial=" + c.Serial + " identity=" + name})
+	}
 	if c.Undo {
-		a.Denied = slices.Delete(slices.Clone(a.Denied), at, at+1)
-		e.From, e.To = e.To, e.From
-	} else {
-		a.Denied = append(slices.Clip(a.Denied), Denial{Serial: c.Serial, Identity: c.Identity, Reason: c.Reason, Index: x.index, At: x.state.now})
+		a.Denied, fresh = slices.Delete(slices.Clone(a.Denied), first, first+1), nil
+		told("denied", "accepted", names[0])
+	}
+	for _, name := range fresh {
+		a.Denied = append(slices.Clip(a.Denied), Denial{Serial: c.Serial, Identity: name, Reason: c.Reason, Index: x.index, At: x.state.now})
+		if told("accepted", "denied", name); name != "" {
+			x.endSessions(a.Name, name, "its holder was denied")
+		}
 	}
 	x.state.foreign.Set(a.Name, &a)
-	x.emit(e)
-	if !c.Undo && c.Identity != "" {
-		x.endSessions(a.Name, c.Identity, "its holder was denied")
-	}
 	return nil
 }
 

@@ -89,6 +89,9 @@ type Grant struct {
 	InReview   bool   `cbor:"10,keyasint,omitempty"` // a review has begun, and nobody has decided yet
 	ReviewedBy Actor  `cbor:"11,keyasint,omitempty"`
 	ReviewedAt Time   `cbor:"12,keyasint,omitempty"`
+
+	// Reach is of a deny: the widest scope around it that its maker governs; empty: its own. See Yields.
+	Reach Scope `cbor:"13,keyasint,omitempty"`
 }
 
 // ID names the rule in every cluster and epoch.
@@ -135,7 +138,7 @@ func (r *Rule) Names(d *Deed) bool {
 }
 
 // Covers reports whether a grant counts for an action of somebody whom it names. Whoever may do something with a key may also read it.
-// No deny keeps an administrator from governing, so the last one cannot be locked out; and only administrators deny administrators anything.
+// No deny keeps an administrator from governing, so the last one cannot be locked out; and only administrators deny administrators and auditors anything.
 func (g *Grant) Covers(d *Deed, role Role) bool {
 	if role == RoleCustodian || role == RoleNode { // also in a group: their keys are for other things
 		return false
@@ -143,10 +146,28 @@ func (g *Grant) Covers(d *Deed, role Role) bool {
 	if !g.Deny {
 		return g.Names(d) || d.Action == ReadKey && slices.ContainsFunc(g.Actions, func(name string) bool { return Action(name).On() == "key" })
 	}
-	if role == RoleAdministrator && (d.Has(Governs) || g.By.Role() != RoleAdministrator) {
+	if role == RoleAdministrator && d.Has(Governs) || role.oversees() && !g.byAdministrator() {
 		return false
 	}
 	return g.Names(d)
+}
+
+// oversees reports whether a certificate of the role has its rights on everything.
+func (r Role) oversees() bool { return r == RoleAdministrator || r == RoleAuditor }
+
+func (g *Grant) byAdministrator() bool { return g.By.Role() == RoleAdministrator }
+
+// Yields reports whether a deny gives way to a grant of an action: a team denies uses of its keys to anybody, and takes nothing from the officers above it.
+func (g *Grant) Yields(d *Deed, to *Grant) bool {
+	return !g.byAdministrator() && RoleOfficer.Has(d) && !cmp.Or(g.Reach, g.Scope).Contains(to.Scope)
+}
+
+// denied finds a deny that an administrator has made, and nobody else gets round; nil if there is none, or if an administrator asks.
+func (x *execution) denied(match func(*Grant) bool) *Grant {
+	if all := x.state.Access().naming(func(g *Grant) bool { return g.Deny && g.byAdministrator() && match(g) }); len(all) > 0 && !x.alone && x.entry.Actor.Role() != RoleAdministrator {
+		return all[0]
+	}
+	return nil
 }
 
 // Normal returns the rule in the one form that the state has: "sign" is key.sign, "user/bob" is bob, lists are sorted. ErrInvalid says what is wrong with it.
@@ -356,7 +377,9 @@ func (c ChangeGrants) concerns(_ *State, r *Resource) {
 		r.Scopes = append(r.Scopes, rule.Scope)
 	}
 	for _, g := range c.Add {
-		r.Scopes = append(r.Scopes, g.Scope)
+		if r.Scopes = append(r.Scopes, g.Scope); g.Reach != "" {
+			r.Scopes = append(r.Scopes, g.Reach)
+		}
 	}
 }
 
@@ -402,7 +425,7 @@ func (c ChangeGrants) apply(x *execution) error {
 	}
 	for _, asked := range c.Add {
 		g := Grant{
-			Rule: asked.Rule, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
+			Rule: asked.Rule, Reach: asked.Reach, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
 			By: x.entry.Actor, With: x.entry.Credential.Serial, Index: x.index, At: x.state.now, Reason: c.Reason,
 		}
 		g.ReviewBy = g.At.Add(g.ReviewAfter)
@@ -441,7 +464,7 @@ func (c ChangeGrants) check(x *execution) error {
 		switch {
 		case g == nil || seen[r.ID()]:
 			return refuse(CodeNotFound, "there is no grant %s; see conclave grants list", r.ID())
-		case g.Deny && g.By.Role() == RoleAdministrator && !administrator:
+		case g.Deny && g.byAdministrator() && !administrator:
 			return refuse(CodeDenied, "deny %s was made by an administrator, and only an administrator removes it", r.ID())
 		}
 		seen[r.ID()] = true
@@ -450,7 +473,11 @@ func (c ChangeGrants) check(x *execution) error {
 		if err := g.check(x); err != nil {
 			return err
 		}
-		if x.state.Access().Grant(g.ID()) != nil && !seen[g.ID()] || seen["+"+g.ID()] {
+		had := x.state.Access().Grant(g.ID())
+		if had != nil && had.Deny && (administrator && !had.byAdministrator() || !had.byAdministrator() && !cmp.Or(had.Reach, had.Scope).Contains(cmp.Or(g.Reach, g.Scope))) {
+			had = nil // it becomes that of who stands higher
+		}
+		if had != nil && !seen[g.ID()] || seen["+"+g.ID()] {
 			return refuse(CodeExists, "this is in force already, as %s: %s", g.ID(), g.Rule)
 		}
 		seen["+"+g.ID()] = true
@@ -478,13 +505,15 @@ func (g Grant) check(x *execution) error {
 		return invalid("custodians hold shares and approve, and use no keys: issue a certificate to the same person (conclave pki issue)")
 	case KeyName(g.Scope + "/").Own():
 		return invalid("keys below %s are the cluster's own, and only its nodes use and change them", OwnKeys)
+	case g.Reach != "" && (!g.Deny || !g.Reach.Contains(g.Scope)):
+		return invalid("only a deny has a reach, which contains its path")
 	case x.alone: // a restore repeats a deny also for somebody who came after the backup
 		return nil
 	}
+	if g.Deny && g.Who.role().oversees() && x.entry.Actor.Role() != RoleAdministrator {
+		return refuse(CodeDenied, "only an administrator denies an administrator or an auditor something")
+	}
 	if g.Deny && g.Who.role() == RoleAdministrator {
-		if x.entry.Actor.Role() != RoleAdministrator {
-			return refuse(CodeDenied, "only an administrator denies an administrator something")
-		}
 		for d := range Deeds() {
 			if d.Has(Governs) && g.Names(d) {
 				return refuse(CodeDenied, "an administrator is never denied %s, so that the last one cannot be locked out: name other actions, or take the role away (conclave pki revoke)", d.Action)

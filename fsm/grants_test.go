@@ -275,3 +275,21 @@ func TestReview(t *testing.T) {
 		t.Error("it is revoked, and in force")
 	}
 }
+
+// TestNobodyElseGetsRoundAnAdministratorsDeny: by another class, by leaving a group, or by having made it first.
+func TestNobodyElseGetsRoundAnAdministratorsDeny(t *testing.T) {
+	s := afterBackup(t).stage
+	lead, first := s.hire(fsm.RoleUser, "lead", "b1"), forbid("lead", "mac", "k")
+	class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
+	class.Name = "twin"
+	s.must(fsm.CreateClass{Class: class})
+	s.must(fsm.ChangeGroup{Name: "banned", Add: []fsm.Member{{Who: "lead"}}})
+	s.by(lead, fsm.CodeOK, granting(first))
+	s.must(granting(first, forbid("lead", "sign", "class:standard"), forbid("@banned", "sign", "*")))
+	for _, c := range []fsm.Command{
+		removing(first), fsm.SetKeyClass{Name: "k", Class: "twin"}, fsm.ChangeGroup{Name: "banned", Remove: []fsm.Who{"lead"}}, fsm.ChangeGroup{Name: "banned", Add: []fsm.Member{{Who: "administrator/alice"}}},
+	} {
+		s.by(lead, fsm.CodeDenied, c)
+		s.must(c)
+	}
+}

@@ -174,6 +174,13 @@ func (c ChangeGroup) apply(x *execution) error {
 		return err
 	}
 	grants := x.state.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
+	overseer := slices.ContainsFunc(c.Add, func(m Member) bool { return m.Who.role().oversees() })
+	if overseer && !x.alone && x.entry.Actor.Role() != RoleAdministrator {
+		return refuse(CodeDenied, "only an administrator puts an administrator or an auditor into a group, because a deny may name it")
+	}
+	if deny := x.denied(func(g *Grant) bool { return g.Who == groupWho(c.Name) }); deny != nil && len(c.Remove) > 0 {
+		return refuse(CodeDenied, "an administrator's deny (%s) names group %s, so only an administrator removes a member", deny.ID(), c.Name)
+	}
 	gives := slices.ContainsFunc(grants, func(g *Grant) bool { return g.Deny && len(c.Remove) > 0 || !g.Deny && len(c.Add) > 0 })
 	if err := x.demandIf(gives, approveGrant); err != nil {
 		return err

@@ -31,10 +31,10 @@ type Resource struct {
 	Holder  Actor   // of a certificate
 	Purpose Purpose // of a ceremony
 
-	Class    string            // of a key that is to be made
-	Scopes   []Scope           // of grants and lockdowns, which are about many keys
-	NewUsers bool              // somebody gains a right to the key, by its label users or its class: that takes ActionGrant, too
-	Context  map[string]string // of a cipher
+	Class   string            // of a key that is to be made
+	Scopes  []Scope           // of grants and lockdowns, which are about many keys
+	Also    []Action          // that the command amounts to, and so takes the right to: ActionGrant where the label users gets a name
+	Context map[string]string // of a cipher
 }
 
 // Custodial reports whether custodians decide alone in ceremonies of this purpose, so that they need no administrator to appoint one.

@@ -51,6 +51,8 @@ type RotatePublicKey struct {
 func (c RotatePublicKey) key() KeyName { return c.Next.Name }
 func (c RotatePublicKey) dated() bool  { return c.Next.dated() }
 
+func (c RotatePublicKey) concerns(s *State, r *Resource) { c.Next.concerns(s, r) }
+
 func (c RotatePublicKey) apply(x *execution) error { return c.Next.add(x, true) }
 
 var errRotatesElsewhere = invalid("whoever has the private half rotates the key: store their next public key when it comes (key rotate --public-file), and set no rotation period")

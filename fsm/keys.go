@@ -106,7 +106,9 @@ func (c CreateKey) checkDates(x *execution) error {
 
 // concerns: whether the name is taken says nothing about the right to make the key.
 func (c CreateKey) concerns(_ *State, r *Resource) {
-	r.Key, r.Class, r.NewUsers = nil, cmp.Or(c.Class, ClassStandard), len(Key{Labels: c.Labels}.Users()) > 0
+	if r.Key, r.Class = nil, cmp.Or(c.Class, ClassStandard); len(Key{Labels: c.Labels}.Users()) > 0 {
+		r.Also = []Action{ActionGrant}
+	}
 }
 
 func (c CreateKey) check(x *execution, public bool) error {
@@ -131,7 +133,7 @@ func (c CreateKey) check(x *execution, public bool) error {
 	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
 		return err
 	}
-	if err := x.demandIf(x.state.Concerned(c).NewUsers, approveGrant); err != nil {
+	if err := x.demandIf(slices.Contains(x.state.Concerned(c).Also, ActionGrant), approveGrant); err != nil {
 		return err
 	}
 	if k := x.state.KeyRecord(c.Name); k != nil && k.Destroyed() {
@@ -270,6 +272,13 @@ type RotateKey struct {
 func (c RotateKey) key() KeyName { return c.Name }
 func (c RotateKey) dated() bool  { return !c.ActivateAt.IsZero() }
 
+// concerns: a new version puts a suspended key into use again.
+func (c RotateKey) concerns(_ *State, r *Resource) {
+	if c.Suspended && r.Key != nil && !r.Key.Destroyed() && r.Key.suspension().Index != 0 {
+		r.Also = []Action{ActionResume}
+	}
+}
+
 // apply adds a version and makes it primary. The older ones keep their states, and can be used by naming them.
 func (c RotateKey) apply(x *execution) error { return c.add(x, false) }
 
@@ -301,7 +310,7 @@ func (c RotateKey) add(x *execution, public bool) error {
 	if len(k.Versions) >= MaxVersions {
 		return refuse(CodeLimit, "key %s has %d versions, which is the limit: create another key", k.Name, MaxVersions)
 	}
-	if err := x.demand(k.Class, x.deed.Action); err != nil {
+	if err := x.demandAll(k.Class, append(x.state.Concerned(c).Also, x.deed.Action)); err != nil {
 		return err
 	}
 	if !c.ActivateAt.IsZero() {

@@ -58,8 +58,8 @@ func (c *Cluster) Lockdown(k *Key) *Lockdown {
 }
 
 // permit is what a lockdown leaves of a use: what the class allows for a suspended key.
-func (l *Lockdown) permit(p Permission, op Action, c Class, reason string) Permission {
-	suspended := Permit(op, c, KeyVersion{State: StateSuspended}, reason)
+func (l *Lockdown) permit(p Permission, op Action, c Class, k *Key, reason string) Permission {
+	suspended := PermitFor(op, c, k, KeyVersion{State: StateSuspended}, reason)
 	if !suspended.Allowed {
 		return denyUse(CodeState, "the key is suspended by a lockdown (%s); it ends with approval: conclave lockdown lift %s", clip(l.Reason), l.Selector)
 	}

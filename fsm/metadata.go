@@ -94,7 +94,14 @@ func (c UpdateKey) key() KeyName { return c.Name }
 func (c UpdateKey) dated() bool  { return c.ActivateAt != nil || c.DeactivateAt != nil }
 
 func (c UpdateKey) concerns(_ *State, r *Resource) {
-	r.NewUsers = slices.ContainsFunc(Key{Labels: c.SetLabels}.Users(), func(user string) bool { return r.Key == nil || !r.Key.MayUse(user) })
+	if r.Also = c.plans(); c.admits(r.Key) {
+		r.Also = append(r.Also, ActionGrant)
+	}
+}
+
+// admits reports whether the label users gets a name that it has not.
+func (c UpdateKey) admits(k *Key) bool {
+	return slices.ContainsFunc(Key{Labels: c.SetLabels}.Users(), func(user string) bool { return k == nil || !k.MayUse(user) })
 }
 
 // grows: when there is more to remember of what users say. What cannot be applied changes nothing.
@@ -179,7 +186,7 @@ func (c UpdateKey) apply(x *execution) error {
 	if len(told) == 0 {
 		return invalid("the update of key %s changes nothing", old.Name)
 	}
-	if err := cmp.Or(x.demandIf(x.state.Concerned(c).NewUsers, approveGrant), x.keepLockdowns(&old, &k)); err != nil {
+	if err := cmp.Or(x.demandAll(old.Class, c.plans()), x.demandIf(c.admits(&old), approveGrant), x.keepLockdowns(&old, &k)); err != nil {
 		return err
 	}
 	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" {
@@ -349,9 +356,6 @@ func (c UpdateKey) redated(x *execution, k Key) (Key, []string, error) {
 		}
 		return k, nil, nil
 	}
-	if err := c.demandDates(x, k.Class); err != nil {
-		return k, nil, err
-	}
 	if c.Version == 0 {
 		c.Version = k.Primary
 	}
@@ -393,17 +397,18 @@ func (c UpdateKey) redated(x *execution, k Key) (Key, []string, error) {
 	return k, told, nil
 }
 
-// demandDates: what needs approval today needs the same approval to be planned for tomorrow.
-func (c UpdateKey) demandDates(x *execution, class string) error {
+// plans lists what an update sets a date for. That takes the right and the approvals that it would take today.
+func (c UpdateKey) plans() (all []Action) {
 	if c.ActivateAt != nil {
-		if err := x.demand(class, ActionActivate); err != nil {
-			return err
-		}
+		all = append(all, ActionActivate)
 	}
 	if c.DeactivateAt != nil && !c.DeactivateAt.IsZero() {
-		return x.demand(class, ActionDeactivate)
+		all = append(all, ActionDeactivate)
 	}
-	return nil
+	if c.RotateEvery != nil && *c.RotateEvery != 0 {
+		all = append(all, ActionOf(RotateKey{}))
+	}
+	return all
 }
 
 // checkAhead: a date is planned for the future of this log, and not beyond what anybody plans.

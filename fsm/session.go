@@ -99,6 +99,12 @@ func (c OpenSession) Serial() string {
 }
 
 func (c OpenSession) apply(x *execution) error {
+	if x.alone {
+		who, _ := c.person(x.state)
+		c.remember(x, who)
+		x.emit(Event{Subject: identitySubject(who.ID), Detail: fmt.Sprintf("subject=%q", c.Subject)})
+		return nil
+	}
 	a := x.state.Foreign().Authority(c.Provider)
 	if a == nil || a.Provider == nil || a.Since != c.Session.Vouched {
 		return refuse(CodeConflict, "provider %s was changed or removed meanwhile: log in again", clip(c.Provider))
@@ -107,7 +113,11 @@ func (c OpenSession) apply(x *execution) error {
 		return err
 	}
 	who, known := c.person(x.state)
-	if d, denied := a.Denies("", strings.TrimPrefix(who.ID.Name(), a.Name+"/")); denied {
+	d, denied := a.Denies("", strings.TrimPrefix(who.ID.Name(), a.Name+"/"))
+	if !denied && x.state.Access().Identity(c.actor(x.state)) == nil { // he has a new name, which is nobody else's
+		d, denied = a.Denies("", c.Name)
+	}
+	if denied {
 		return refuse(CodeDenied, "%s was denied at index %d; ask an administrator", WhoOf(who.ID), d.Index)
 	}
 	if had := x.state.CertificateRecord(c.Serial()); had != nil {
@@ -119,12 +129,10 @@ func (c OpenSession) apply(x *execution) error {
 	if err := c.makeRoom(x, who.ID, known); err != nil {
 		return err
 	}
-	x.state.people.Set(who.Subject, &who)
-	identity := Identity{ID: who.ID, Since: x.index, Groups: c.Session.Groups}
-	if was := x.state.Access().Identity(who.ID); was != nil {
-		identity.Since = was.Since
+	if x.gives(); !known {
+		x.command = must(EncodeCommand(OpenSession{Provider: c.Provider, Subject: c.Subject, Name: c.Name}))
 	}
-	x.state.identities.Set(who.ID, &identity)
+	c.remember(x, who)
 	end := x.state.now.Add(a.MaxLife)
 	c.Session.FactorUntil = min(c.Session.FactorUntil, x.state.now.Add(FactorLife))
 	session := Certificate{
@@ -137,6 +145,42 @@ func (c OpenSession) apply(x *execution) error {
 		Detail: fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s", session.Name, c.Subject, joined(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end),
 	})
 	return nil
+}
+
+// remember ties a subject to its identity. A restore repeats that of a first login, or the name could go to another person, with its grants and without its denials.
+func (c OpenSession) remember(x *execution, who person) {
+	identity := Identity{ID: who.ID, Since: x.index, Groups: c.Session.Groups, Called: c.Name}
+	if was := x.state.Access().Identity(who.ID); was != nil {
+		identity.Since = was.Since
+	}
+	x.state.people.Set(who.Subject, &who)
+	x.state.identities.Set(who.ID, &identity)
+}
+
+// actor is the identity that has the name, if no other person had it before.
+func (c OpenSession) actor(s *State) Actor {
+	return ActorOf(s.cluster.ID, RoleForeign, c.Provider+"/"+c.Name)
+}
+
+// Spelled is a name as logins have it: a mail address has no capitals.
+func (f Foreign) Spelled(w Who) Who {
+	if a := f.Authority(w.Authority()); a != nil && a.Provider != nil && a.Provider.IdentityClaim == "email" && !w.IsGroup() {
+		return Who(a.Name + strings.ToLower(string(w[len(a.Name):])))
+	}
+	return w
+}
+
+// meant lists whom a name means to a provider's administrator: the identity that has it, and those whom the provider called so at their last login.
+func (f Foreign) meant(a *ForeignAuthority, name string) []string {
+	prefix := a.Name + "/"
+	name = strings.TrimPrefix(string(f.Spelled(Who(prefix+strings.TrimPrefix(name, prefix)))), prefix)
+	all := []string{name}
+	for _, known := range f.state.identities.Values() {
+		if other, its := strings.CutPrefix(known.ID.Name(), prefix); its && known.Called == name && other != name {
+			all = append(all, other)
+		}
+	}
+	return all
 }
 
 func (c OpenSession) check() error {
@@ -157,7 +201,7 @@ func (c OpenSession) person(s *State) (_ person, known bool) {
 	if p, known := s.people.Get(subject); known {
 		return *p, true
 	}
-	first := ActorOf(s.cluster.ID, RoleForeign, c.Provider+"/"+c.Name)
+	first := c.actor(s)
 	for id, n := first, 2; ; id, n = Actor(fmt.Sprintf("%s~%d", first, n)), n+1 {
 		if _, taken := s.identities.Get(id); !taken {
 			return person{subject, id}, false

@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -109,6 +110,8 @@ func TestSecondFactor(t *testing.T) {
 	s.by(ada, fsm.CodeOK, change("one"))
 	s.clock = s.clock.Add(fsm.FactorLife)
 	s.by(ada, fsm.CodeDenied, change("two"))
+	s.expect(fsm.CodeDenied, fsm.RecordCertificate{Certificate: certificate(fsm.RoleAdministrator, "ghost", "c1", s.clock)})
+	s.by(ada, fsm.CodeDenied, provider("his"))
 
 	for range 5 {
 		s.code(twin, fsm.CodeOK, false)
@@ -132,5 +135,39 @@ func TestAProvidersFactorCountsForMinutes(t *testing.T) {
 	kim := s.login(open)
 	if until := s.m.State().Factors().Until(kim.id, kim.shown); until != s.clock.Add(fsm.FactorLife) {
 		t.Errorf("until %s", until)
+	}
+}
+
+// TestADenialMeetsWhoIsMeant, by whatever name the provider or a login has shown him.
+func TestADenialMeetsWhoIsMeant(t *testing.T) {
+	for _, name := range []string{"kim@example.com", "Kim@Example.com", "sso/kim@example.com"} {
+		s := cluster(t, true)
+		s.must(provider("sso"))
+		s.login(s.opening("renamed", "lee@example.com", "a"))
+		meant := []caller{s.login(s.opening("first", "kim@example.com", "b")), s.login(s.opening("second", "kim@example.com", "c")), s.login(s.opening("renamed", "kim@example.com", "d"))}
+		other := s.login(s.opening("other", "joe@example.com", "e"))
+		s.must(fsm.DenyForeign{Authority: "sso", Identity: name})
+		if slices.ContainsFunc(meant, s.valid) || !s.valid(other) {
+			t.Errorf("%s: %v", name, s.m.State().Foreign().Authority("sso").Denied)
+		}
+		s.must(fsm.DenyForeign{Authority: "sso", Identity: "joseph@example.com"})
+		s.expect(fsm.CodeDenied, s.opening("other", "joseph@example.com", "f"))
+	}
+}
+
+// TestARestoreKeepsWhoIsWho: else the denied one logs in first, and gets the other's name.
+func TestARestoreKeepsWhoIsWho(t *testing.T) {
+	l := afterBackup(t)
+	l.must(provider("sso"))
+	l.restored.must(provider("sso"))
+	l.order(l.opening("1", "zoe", "a"))
+	l.order(l.opening("2", "zoe", "b"))
+	if taken := l.order(l.opening("2", "zoe", "c")); len(taken) != 0 {
+		t.Errorf("every login is kept for a restore: %v", taken)
+	}
+	l.order(fsm.DenyForeign{Authority: "sso", Identity: "zoe~2"})
+	l.restored.expect(fsm.CodeDenied, l.restored.opening("2", "zoe", "d"))
+	if zoe := l.restored.login(l.restored.opening("1", "zoe", "e")); zoe.who() != "sso/zoe" || l.restored.m.State().CertificateRecord(l.opening("1", "zoe", "a").Serial()) != nil {
+		t.Errorf("she is %s, or her session is back", zoe.who())
 	}
 }

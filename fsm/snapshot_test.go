@@ -50,7 +50,6 @@ func furnished(t testing.TB) *stage {
 	s.must(granting(allow("@team", "sign", "pay"), forbid("sso/kim", "sign", "pay/eu")))
 	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "roster", Quorum: 1}})
 	s.by(s.holder("a1"), fsm.CodeOK, fsm.EnrolFactor{Sealed: []byte("sealed")})
-	s.code(s.holder("a1"), fsm.CodeOK, true)
 	s.by(custodian("bo"), fsm.CodeOK, s.verdict(custodian("bo"), s.asks(fsm.ResetFactor{Who: "administrator/alice"}), true))
 	s.must(fsm.StartLockdown{Selector: fsm.Selector{Class: "own"}, Reason: "theft"})
 	return s

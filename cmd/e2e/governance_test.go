@@ -201,6 +201,8 @@ func TestLogin(t *testing.T) {
 	for _, n := range p.nodes {
 		c.at(n.api).input(code).refuses(t, 4, "was used already", verify...)
 	}
+	p.words[oidctest.Email] = "Kim@Example.com"
+	p.sees(b, "provider deny", `^denied: sso/kim@example.com$`)
 	p.until(b, "")
 
 	login, use := []string{"login", "k8s", "--jwt-file", "token", "--file", "session"}, []string{"mac", "web/cookies", "--in", "message", "--token-file", "session"}

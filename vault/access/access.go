@@ -33,7 +33,10 @@ func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants
 	cmd.Reason = ch.Reason
 	for _, g := range ch.Add {
 		if g.Rule, err = g.Normal(); err == nil {
-			err = policy.CheckRule(g.Rule)
+			g.Who, err = s.Foreign().Spelled(g.Who), policy.CheckRule(g.Rule)
+		}
+		if g.Deny && err == nil && c.ID.Role() != fsm.RoleAdministrator {
+			g.Reach = reach(s, c, g.Scope)
 		}
 		if g.Owner != "" && err == nil {
 			g.Owner, err = fsm.ParseWho(string(g.Owner))
@@ -58,6 +61,20 @@ func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants
 		cmd.Remove = append(cmd.Remove, g.Rule)
 	}
 	return cmd, nil
+}
+
+// reach is the widest scope around another that a caller governs; empty if there is none.
+func reach(s *fsm.State, c policy.Principal, inner fsm.Scope) fsm.Scope {
+	around := []fsm.Scope{fsm.Everything}
+	for i := range inner {
+		if inner[i] == '/' {
+			around = append(around, inner[:i])
+		}
+	}
+	if i := slices.IndexFunc(around, func(scope fsm.Scope) bool { return policy.Authorize(s, c, fsm.ActionGrant, within(scope)) == nil }); i >= 0 {
+		return around[i]
+	}
+	return ""
 }
 
 func within(scope fsm.Scope) fsm.Resource { return fsm.Resource{Scopes: []fsm.Scope{scope}} }
@@ -227,9 +244,12 @@ func (n census) gone(who fsm.Who) string {
 
 func (n census) listed(g *fsm.Grant) Listed {
 	class, byClass := g.Scope.Class()
+	a := n.state.Foreign().Authority(g.Who.Authority())
 	switch gone := n.gone(g.Who); {
 	case gone != "":
 		return Listed{g, gone}
+	case a != nil && a.Provider != nil && !g.Who.IsGroup() && n.state.Access().Identity(g.Who.Actor(n.state.ClusterID())) == nil:
+		return Listed{g, "nobody has logged in as " + string(g.Who) + " yet; conclave token list shows the names of sessions"}
 	case n.gone(g.Owner) != "" && !strings.HasPrefix(string(g.Owner), string(fsm.RoleCustodian)+"/"):
 		return Listed{g, "its owner is gone: " + n.gone(g.Owner)}
 	case g.Deny || g.Scope == fsm.Everything || g.Names(fsm.ActionOf(fsm.CreateKey{}).Deed()):
@@ -277,6 +297,7 @@ func member(s *fsm.State, text string) (m fsm.Member, err error) {
 	if m.Who, err = fsm.ParseWho(name); err != nil {
 		return m, err
 	}
+	m.Who = s.Foreign().Spelled(m.Who)
 	switch origins, c := s.Access().Origins(m.Who), s.CertificateRecord(serial); {
 	case named && c != nil:
 		m.Origin = cmp.Or(c.Origin, serial)

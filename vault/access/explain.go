@@ -78,6 +78,7 @@ func (k *Keeper) Explain(ctx context.Context, c policy.Principal, q Query) (Expl
 		case who.IsGroup():
 			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see conclave grants list --who %[1]s", who))
 		}
+		who = s.Foreign().Spelled(who)
 		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), knownGroups(s, who), false
 	} else if !overseer && policy.Authorize(s, c, fsm.ReadKey, on) != nil && !asked.Ask(s, nil).Allowed {
 		asked.On.Key = nil // he hears what he would of a key that is not there
@@ -328,7 +329,7 @@ func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 	for _, deny := range f.denies {
 		his := names(f.state, deny, who, groups)
 		switch {
-		case !f.deed.Grantable() || !deny.Covers(f.deed, who.Actor("").Role()):
+		case !f.deed.Grantable() || !deny.Covers(f.deed, who.Actor("").Role()) || by != nil && deny.Yields(f.deed, by):
 		case his && f.covers(deny) && !deny.Conditional():
 			return Holder{Who: who, Through: through, May: "no", Why: "deny " + deny.ID()}
 		case his, who.IsGroup() && deny.Who.Authority() == who.Authority():

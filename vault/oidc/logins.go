@@ -211,6 +211,8 @@ func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 		return open, errors.New("the provider has not verified the mail address")
 	case p.GroupsClaim != "" && c.at("_claim_names/"+p.GroupsClaim) != nil: // a deny may name one of them
 		return open, errors.New("the provider has left the groups out, because there are too many; have it send only those for this application")
+	case c["events"] != nil: // OpenID Connect Back-Channel Logout §2.4
+		return open, errors.New("it tells of an event, such as a logout, and logs nobody in")
 	case p.IdentityClaim == "email":
 		open.Name = strings.ToLower(open.Name)
 	}
@@ -220,8 +222,9 @@ func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 	among := func(claim string, wanted []string) bool {
 		return slices.ContainsFunc(c.values(claim), func(v string) bool { return slices.Contains(wanted, v) })
 	}
+	issued, _ := c["iat"].(float64)
 	// The token's own time says nothing: a provider issues new ones all day for the login of the morning.
-	if at, _ := c["auth_time"].(float64); at > 0 && at < 1e11 && (among("amr", p.FactorAMR) || among("acr", p.FactorACR)) {
+	if at, _ := c["auth_time"].(float64); at > 0 && at < min(issued+60, 1e11) && (among("amr", p.FactorAMR) || among("acr", p.FactorACR)) {
 		open.Session.FactorUntil = fsm.TimeOf(time.Unix(int64(at), 0).Add(fsm.FactorLife))
 	}
 	return open, nil

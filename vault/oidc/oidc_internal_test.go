@@ -66,7 +66,7 @@ var byMail = &fsm.Provider{
 }
 
 func said(t testing.TB, more string) (c claims) {
-	for _, text := range []string{`{"sub":"1","email":"Kim@example.com","email_verified":true,"hd":"example.com","realm":{"roles":["web","a b","pay","web",7]}}`, more} {
+	for _, text := range []string{`{"sub":"1","iat":1010,"email":"Kim@example.com","email_verified":true,"hd":"example.com","realm":{"roles":["web","a b","pay","web",7]}}`, more} {
 		if err := json.Unmarshal([]byte(text), &c); err != nil {
 			t.Skip()
 		}
@@ -78,13 +78,13 @@ func TestClaims(t *testing.T) {
 	if open, err := said(t, `{}`).session(byMail); err != nil || open.Name != "kim@example.com" || !slices.Equal(open.Session.Groups, []string{"pay", "web"}) {
 		t.Errorf("%+v, %v", open, err)
 	}
-	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
+	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"events":{}}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
 		if _, err := said(t, bad).session(byMail); err == nil {
 			t.Errorf("accepted: %s", bad)
 		}
 	}
 	for more, counts := range map[string]bool{
-		`{"amr":["pwd","mfa"],"auth_time":1000}`: true, `{"acr":"gold","auth_time":1000}`: true, `{"amr":["pwd"],"auth_time":1000}`: false, `{"amr":["mfa"],"iat":1000}`: false,
+		`{"amr":["pwd","mfa"],"auth_time":1000}`: true, `{"acr":"gold","auth_time":1000}`: true, `{"amr":["pwd"],"auth_time":1000}`: false, `{"amr":["mfa"]}`: false, `{"amr":["mfa"],"auth_time":9000}`: false,
 	} {
 		if open, _ := said(t, more).session(byMail); (open.Session.FactorUntil == fsm.TimeOf(time.Unix(1300, 0))) != counts || !counts && open.Session.FactorUntil != 0 {
 			t.Errorf("%s: until %s", more, open.Session.FactorUntil)

@@ -61,6 +61,9 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 		}
 		a.Conditional = a.Conditional || g.Conditional()
 		misses := q.misses(g)
+		if misses == "" && g.Deny && q.outranks(s, g) {
+			misses = "it is a team's, and the right comes from above that team"
+		}
 		if seen != nil {
 			seen(g, misses)
 		}
@@ -78,6 +81,14 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 	})
 	a.Allowed, a.wantsFactor = allowed && !denied, a.wantsFactor && !denied
 	return a
+}
+
+// outranks reports whether the identity has a grant to which a deny gives way.
+func (q Question) outranks(s *fsm.State, deny *fsm.Grant) (does bool) {
+	q.grants(s, func(g *fsm.Grant) {
+		does = does || !g.Deny && deny.Yields(q.Deed, g) && g.Covers(q.Deed, q.ID.Role()) && q.misses(g) == ""
+	})
+	return does
 }
 
 // is reports whether a name in the label users is the identity, or a group of his.

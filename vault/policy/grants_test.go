@@ -28,7 +28,7 @@ func (s *stage) grant(rules ...fsm.Rule) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		c.Add = append(c.Add, fsm.Grant{Rule: r})
+		c.Add = append(c.Add, fsm.Grant{Rule: r, Reach: map[bool]fsm.Scope{true: fsm.Everything}[r.Deny]})
 	}
 	s.apply(requestID(), c)
 }
@@ -126,6 +126,41 @@ func BenchmarkDecision(b *testing.B) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// TestATeamTakesNothingFromAbove: its deny stops anybody's uses, and no officer of a wider path.
+func TestATeamTakesNothingFromAbove(t *testing.T) {
+	s := newStage(t)
+	chief, peer := s.caller(fsm.RoleUser, "chief", "b1"), s.caller(fsm.RoleUser, "peer", "b2")
+	s.grant(rule("chief", "administrator", "*"), rule("peer", "administrator", "shop"))
+	s.apply(requestID(), fsm.ChangeGrants{Add: []fsm.Grant{{Rule: denying(rule("chief", "administrator", "shop"))}, {Rule: denying(rule("peer", "administrator", "shop"))}}})
+	may := func(p policy.Principal, c fsm.Command) bool {
+		return policy.Authorize(s.m.State(), p, fsm.ActionOf(c), s.m.State().Concerned(c)) == nil
+	}
+	suspend := fsm.ChangeKey{Name: "shop/a", Action: fsm.ActionSuspend}
+	if !may(chief, suspend) || !may(chief, fsm.StartLockdown{Selector: fsm.Selector{Class: "low"}}) || may(peer, suspend) {
+		t.Error("the chief is bound, or the peer is not")
+	}
+	if policy.Authorize(s.m.State(), chief, fsm.OpSign, fsm.Resource{Name: "shop/a"}) == nil {
+		t.Error("he signs")
+	}
+	s.apply(requestID(), fsm.ChangeGrants{Add: []fsm.Grant{{Rule: denying(rule("chief", "administrator", "shop")), Reach: fsm.Everything}}})
+	if may(chief, suspend) {
+		t.Error("the deny of an equal does not bind him")
+	}
+}
+
+// TestADateTakesTheRightToWhatItDoes.
+func TestADateTakesTheRightToWhatItDoes(t *testing.T) {
+	s := newStage(t)
+	clerk := s.caller(fsm.RoleUser, "clerk", "b1")
+	s.grant(rule("clerk", "update", "shop"))
+	for c, allowed := range map[*fsm.UpdateKey]bool{{Description: new("words")}: true, {DeactivateAt: new(fsm.Time(1))}: false, {ActivateAt: new(fsm.Time(1))}: false, {RotateEvery: new(time.Hour)}: false} {
+		c.Name = "shop/a"
+		if err := policy.Authorize(s.m.State(), clerk, fsm.ActionOf(*c), s.m.State().Concerned(*c)); (err == nil) != allowed {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

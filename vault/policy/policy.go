@@ -127,10 +127,11 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 			break
 		}
 	}
-	if on.NewUsers {
-		on.NewUsers = false
-		if Authorize(s, p, fsm.ActionGrant, on) != nil {
-			return false, fmt.Errorf("%w: somebody would gain a right to the key, and that needs a grant of %s, too", ErrRole, fsm.ActionGrant)
+	also := on.Also
+	on.Also = nil
+	for _, other := range also {
+		if Authorize(s, p, other, on) != nil {
+			return false, fmt.Errorf("%w: this amounts to %s, and you have no right to that", ErrRole, other.Granted())
 		}
 	}
 	return conditional, nil

@@ -123,7 +123,11 @@ func (f loginFlags) token(ctx context.Context, e *Env, c *client.Client, provide
 	if f.browser {
 		flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
 	}
-	return flow.Token(ctx)
+	token, err := flow.Token(ctx)
+	if errors.Is(err, login.ErrAway) {
+		err = kind.New(kind.Unavailable, err.Error(), map[string]string{kind.MetaTry: "again later, or with a certificate"})
+	}
+	return token, err
 }
 
 // browse starts a browser if it can. The person has been told the address anyway.
@@ -144,6 +148,9 @@ func logoutCommand(e *Env) *cobra.Command {
 			cfg, err := e.configOf("", "")
 			if err != nil {
 				return err
+			}
+			if file == "" && e.HasToken() {
+				return badArgument("your environment names a token, which may be a session or not", "conclave logout --file FILE, or conclave token revoke ID")
 			}
 			file = cmp.Or(file, sessionFile(e, cfg.CACert))
 			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
@@ -176,6 +183,13 @@ func providerCommand(e *Env) *cobra.Command {
 	remove.Use, remove.Short = "remove NAME", "End all its sessions and logins, and the grants of its people"
 	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "End somebody's sessions, and refuse his logins"
 	deny.Flags().Lookup("serial").Hidden = true
+	deny.Long = "End somebody's sessions, and refuse his logins. A name means whoever has it here, and whoever the provider called so at his last login. It says whose sessions have ended."
+	deny.PostRunE = e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if undo, _ := cmd.Flags().GetBool("undo"); !undo {
+			sayDenied(context.WithoutCancel(cmd.Context()), e, c, args[0])
+		}
+		return nil
+	})
 	c.AddCommand(providerAdd(e), remove, deny, &cobra.Command{
 		Use: "list", Short: "List the providers, with who is denied", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -187,11 +201,37 @@ func providerCommand(e *Env) *cobra.Command {
 			of := func(name string) column {
 				return column{strings.ToUpper(name), func(o object) any { p, _ := o.get("provider").(object); return p.get(name) }}
 			}
-			brief := []column{at("name"), of("issuer"), of("audience"), at("denied")}
+			brief := []column{at("name"), of("issuer"), of("audience"), {"DENIED", func(o object) any {
+				denied, _ := rowsOf(o.get("denied"))
+				return joined(len(denied), func(i int) string { return text(denied[i].get("identity")) })
+			}}}
 			return e.showItems(message(reply.ProtoReflect()), layout{brief, append(slices.Clone(brief), of("identity_claim"), of("groups_claim"), of("require"), at("max_life"), at("since"))})
 		}),
 	})
 	return c
+}
+
+// sayDenied shows whom the latest denial has met. One that has met no session may have the wrong name.
+func sayDenied(ctx context.Context, e *Env, c *client.Client, provider string) {
+	var latest []string
+	trusted, _ := c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}) // without the right to look there is nothing to say
+	for _, a := range trusted.GetItems() {
+		for _, d := range a.GetDenied() {
+			if a.GetName() == provider && d.GetAt().AsTime().Equal(a.GetDenied()[len(a.GetDenied())-1].GetAt().AsTime()) {
+				latest = append(latest, provider+"/"+d.GetIdentity())
+			}
+		}
+	}
+	sessions := 0
+	for page, err := range client.Pages(ctx, c.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }) {
+		if err != nil {
+			return
+		}
+		sessions += len(slices.DeleteFunc(page.GetItems(), func(t *vaultpb.Token) bool { return !slices.Contains(latest, t.GetName()) }))
+	}
+	if e.say("denied: %s", strings.Join(latest, ", ")); sessions == 0 {
+		e.say("warning: nobody had a session under that name; if he has one, conclave token list shows what he is called here")
+	}
 }
 
 func providerAdd(e *Env) *cobra.Command {

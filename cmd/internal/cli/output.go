@@ -366,6 +366,9 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 		text += what + ": "
 	}
 	e.say("%s%s", text, oneLine(err.Error()))
+	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.flags.field == "" && e.structured() {
+		_ = e.Print(object{{"request", id}}) // it has been said
+	}
 	if !e.started {
 		e.say("  usage: %s", call(cmd))
 	}
@@ -404,7 +407,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 		return try
 	}
 	if id := metadata[kind.MetaRequest]; id != "" {
-		return fmt.Sprintf("an approver gives: conclave request approve %s; you then: conclave request wait %[1]s", id)
+		return fmt.Sprintf("an approver gives: conclave request approve %s; you then the same command again, or: conclave request wait %[1]s", id)
 	}
 	sealed := kind.Of(err) == kind.Sealed // nothing was done, and no repetition helps before custodians came
 	if id := metadata[client.MetaRequestID]; id != "" && !sealed {
@@ -412,6 +415,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	}
 	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
 		return cmd.CommandPath() + " --help"
+	}
+	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
+		return ""
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {

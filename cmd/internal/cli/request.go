@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -111,7 +112,8 @@ func requestList(e *Env) *cobra.Command {
 	q := &vaultpb.ListRequestsRequest{}
 	brief := []column{at("id"), at("state"), {"BY", who("requester")}, as("expires", "expires_at"), {"COMMAND", func(o object) any {
 		words, _ := o.get("words").([]any)
-		return phrase(append([]any{o.get("action")}, words[:min(1, len(words))]...))
+		named := slices.IndexFunc(words, func(word any) bool { return strings.Contains(text(word), "name: ") })
+		return phrase(append([]any{o.get("action")}, words[max(named, 0):min(max(named, 0)+1, len(words))]...))
 	}}}
 	c := asApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -145,7 +147,7 @@ func inWords(r *vaultpb.ChangeRequest) (string, error) {
 	for _, word := range fsm.Words(command) {
 		line("", word)
 	}
-	line("because", r.GetWhy())
+	line("note", r.GetWhy())
 	for _, q := range r.GetQuorums() {
 		line("needs", q.GetNeeds())
 		line("approved", strings.Join(q.GetHave(), ", "))

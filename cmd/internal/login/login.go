@@ -19,6 +19,9 @@ import (
 // patience is how long a person has to log in.
 const patience = 10 * time.Minute
 
+// ErrAway is the error of a provider that cannot be asked.
+var ErrAway = errors.New("the provider does not answer")
+
 // Flow is one login.
 type Flow struct {
 	Issuer, ClientID string
@@ -39,7 +42,7 @@ func (f Flow) Token(ctx context.Context) (string, error) {
 	defer cancel()
 	provider, err := oidc.NewProvider(ctx, f.Issuer)
 	if err != nil {
-		return "", fmt.Errorf("asking the provider %s: %w", f.Issuer, err)
+		return "", fmt.Errorf("%w: %s: %w", ErrAway, f.Issuer, err)
 	}
 	config := &oauth2.Config{ClientID: f.ClientID, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, f.Scopes...)}
 	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a program on a person's machine has no secret
