@@ -309,11 +309,11 @@ func (x *execution) demandAll(class string, all []Action) (err error) {
 	return err
 }
 
-// demandFactor is for who lets somebody in. If he has a second factor he shows it, or a thief of his certificate would make a new identity, and enrol a device for that.
+// demandFactor is for who gives somebody a right. If he has a second factor he shows it, or a thief of his certificate would make a new identity, and enrol a device for that.
 func (x *execution) demandFactor() error {
 	factors, who := x.state.Factors(), x.entry.Actor
 	if f := factors.Of(who); f != nil && f.Step != 0 && !x.alone && !factors.Until(who, x.entry.Credential).After(x.state.now) {
-		return refuse(CodeDenied, "you have a second factor, and letting somebody in needs it: %s", ShowFactor)
+		return refuse(CodeDenied, "you have a second factor, and giving somebody a right needs it: %s", ShowFactor)
 	}
 	return nil
 }
@@ -322,6 +322,11 @@ func (x *execution) demandFactor() error {
 func (x *execution) demandIf(it bool, operation string) error {
 	if x.asked = true; !it {
 		return nil
+	}
+	if operation == approveGrant || operation == DeedOf(CreateJoinToken{}).Approval {
+		if err := x.demandFactor(); err != nil {
+			return err
+		}
 	}
 	return x.need("", x.state.Approvals().Rule(operation))
 }

@@ -433,6 +433,14 @@ func TestNoDetourSavesAnApproval(t *testing.T) {
 		"resume": {func(s *stage, _ fsm.Class) fsm.Command {
 			s.must(ofK(fsm.ActionSuspend, 0, "theft"))
 			return fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1), Suspended: true}
+		}, func(s *stage, _ fsm.Class) fsm.Command {
+			s.must(ofK(fsm.ActionSuspend, 0, "theft"))
+			s.must(ofK(fsm.ActionCompromise, 0, "theft"))
+			return fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1)}
+		}, func(s *stage, _ fsm.Class) fsm.Command {
+			s.must(ofK(fsm.ActionSuspend, 0, "theft"))
+			s.must(ofK(fsm.ActionCompromise, 0, "theft"))
+			return fsm.RecordException{ID: s.key("k").ID, Name: "k", Version: 1, Node: "n1", Operation: fsm.OpDecrypt, Reason: "r"}
 		}},
 		"create": {func(s *stage, c fsm.Class) fsm.Command {
 			s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("n")), Name: "n", Algorithm: "ed25519", Material: material(1)})
@@ -484,4 +492,17 @@ func TestALockdownStopsAPartnersKey(t *testing.T) {
 	if k := s.key("p"); s.m.State().Permit(fsm.OpVerify, &k, k.Versions[0], "").Allowed {
 		t.Error("it verifies")
 	}
+}
+
+// TestAnApprovalIsForOneCredential: an administrator can issue another to the requester's name.
+func TestAnApprovalIsForOneCredential(t *testing.T) {
+	b := newBoard(t)
+	till := b.hire(fsm.RoleUser, "till", "c1")
+	id := b.by(till, fsm.CodeNeedsApproval, destroyK).Request
+	b.approve(id, b.olga, b.omar)
+	other := b.by(b.hire(fsm.RoleUser, "till", "c2"), fsm.CodeNeedsApproval, destroyK)
+	if other.Request == id || !strings.Contains(other.Message, "issued by administrator/alice") {
+		t.Errorf("%+v", other)
+	}
+	b.by(till, fsm.CodeOK, destroyK)
 }

@@ -73,10 +73,7 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 	if err := c.checkHolder(x); err != nil {
 		return err
 	}
-	if token == nil && c.holder(x.state) == x.entry.Actor { // a renewal gives nobody anything
-		return x.demandIf(false, approveGrant)
-	}
-	return cmp.Or(x.demandFactor(), x.demandIf(true, approveGrant))
+	return x.demandIf(token != nil || c.holder(x.state) != x.entry.Actor, approveGrant) // a renewal gives nobody anything
 }
 
 // warranted: the issuer has signed for this certificate. Whoever proposes it, and whatever the leader says about its callers, counts for nothing. Only before the

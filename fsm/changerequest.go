@@ -47,6 +47,9 @@ type ChangeRequest struct {
 	EndedBy Actor  `cbor:"7,keyasint,omitempty"`
 	EndedAt Time   `cbor:"8,keyasint,omitempty"`
 	Reason  string `cbor:"9,keyasint,omitempty"` // of its end
+
+	// With is the requester's certificate as it was issued, or his token. An administrator can issue another to the same name, and that one spends nothing.
+	With string `cbor:"10,keyasint,omitempty"`
 }
 
 // Consent is one person's approval.
@@ -100,7 +103,7 @@ func (x *execution) approved() error {
 	as := x.state.Approvals()
 	all := as.Requests()
 	i := slices.IndexFunc(all, func(r *ChangeRequest) bool {
-		return r.By == next.By && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
+		return r.By == next.By && r.With == next.With && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
 	})
 	if i < 0 {
 		return next.open(x, all)
@@ -148,7 +151,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 	if err != nil || len(command) > maxRequested {
 		return nil, invalid("a command that needs approval has at most %d bytes: make several", maxRequested)
 	}
-	return &ChangeRequest{Needs: needs, Why: x.why(trial.probe.Why), By: x.entry.Actor, Request: warrant.Request{
+	return &ChangeRequest{Needs: needs, Why: x.why(trial.probe.Why), By: x.entry.Actor, With: x.requester().origin(), Request: warrant.Request{
 		Requester: string(x.entry.Actor), Epoch: x.state.cluster.Epoch, Index: x.index, Expires: int64(x.state.now.Add(RequestLife)), Command: command, Basis: x.basis(needs),
 	}}, nil
 }
@@ -165,6 +168,14 @@ func (x *execution) basis(needs []Approval) [32]byte {
 		all = append(all, c.basis(x.state))
 	}
 	return sha256.Sum256(must(encoding.Marshal(append(all, x.named()))))
+}
+
+// requester is the credential that the cluster has issued to the caller; zero for custodians, and for whom others vouch.
+func (x *execution) requester() Certificate {
+	if c, known := x.state.Certificate(x.entry.Credential); known && c.Role != RoleForeign {
+		return c
+	}
+	return Certificate{}
 }
 
 // named are the groups to which the command gives a right or a say. Approvers sign for the members that they have now.
@@ -196,6 +207,9 @@ func (x *execution) named() (all []*Group) {
 func (x *execution) why(first string) string {
 	const shown = 8
 	all, groups := []string{first}, x.named()
+	if c := x.state.CertificateRecord(x.requester().origin()); c != nil && c.By.Role() == RoleAdministrator && c.By != x.entry.Actor && x.state.now.Sub(c.NotBefore) < 7*day {
+		all = append(all, fmt.Sprintf("the requester's credential is new, and was issued by %s", WhoOf(c.By)))
+	}
 	for _, g := range groups[:min(shown, len(groups))] {
 		var members []Who
 		for _, m := range g.Members[:min(shown, len(g.Members))] {

@@ -35,7 +35,14 @@ func (c SetKeyClass) basis(s *State) any { return s.Classes().Record(c.Class) }
 func (c UpdateClass) basis(s *State) any { return s.Classes().Record(c.Class.Name) }
 func (c DeleteClass) basis(s *State) any { return s.Classes().Record(c.Name) }
 
+func (c UpdateClass) concerns(s *State, r *Resource) {
+	if was, known := s.Classes().Get(c.Class.Name); known {
+		r.Scopes, r.Also = []Scope{ScopeOfClass(was.Name)}, c.Class.hastens(was)
+	}
+}
+
 func (c SetKeyClass) concerns(s *State, r *Resource) {
+	r.Into = c.Class
 	if is, known := s.Classes().Get(c.Class); known && r.Key != nil {
 		was, _ := s.Classes().Get(r.Key.Class)
 		r.Also = is.hastens(was)

@@ -165,7 +165,7 @@ func (c TrustAuthority) apply(x *execution) error {
 	case known && before == nil && !c.Returning:
 		return refuse(CodeExists, "%s was trusted before, and grants and labels may still name its people: if it is the same one, say so (--returning); else take another name", a.Name)
 	}
-	if err := cmp.Or(x.demandFactor(), x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
+	if err := cmp.Or(x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
 		return err
 	}
 	if !known {
@@ -177,6 +177,8 @@ func (c TrustAuthority) apply(x *execution) error {
 	if before != nil {
 		from, a.Denied = before.Match, before.Denied
 		before.bequeath(x)
+	} else if known {
+		a.Denied = had.Denied
 	}
 	x.state.foreign.Set(a.Name, &a)
 	sums := make([]string, len(a.Certificates))
@@ -275,6 +277,11 @@ func (c DistrustAuthority) apply(x *execution) error {
 	}
 	x.restrict(foreignSubject(a.Name))
 	a.bequeath(x)
+	if name := x.state.Access().Identity(ActorOf(x.state.cluster.ID, RoleForeign, a.Name)); a.Provider != nil {
+		kept := *name
+		kept.Denied = a.Denied
+		x.state.identities.Set(kept.ID, &kept)
+	}
 	x.state.foreign.Delete(a.Name)
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
 	x.endSessions(a.Name, "", "its provider was removed")

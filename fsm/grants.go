@@ -134,7 +134,9 @@ func (r *Rule) Conditional() bool {
 // Names reports whether the rule has the action, by its own name or by a role.
 func (r *Rule) Names(d *Deed) bool {
 	granted := d.Action.Granted()
-	return slices.ContainsFunc(r.Actions, func(name string) bool { return Action(name) == granted || Role(name).Has(d) })
+	return slices.ContainsFunc(r.Actions, func(name string) bool {
+		return Action(name) == granted || Role(name).Has(d) || granted == OpDataKey && Action(name) == OpEncrypt // a large file is encrypted with one
+	})
 }
 
 // Covers reports whether a grant counts for an action of somebody whom it names. Whoever may do something with a key may also read it.
@@ -148,6 +150,13 @@ func (g *Grant) Covers(d *Deed, role Role) bool {
 	}
 	if role == RoleAdministrator && d.Has(Governs) || role.oversees() && !g.byAdministrator() {
 		return false
+	}
+	if d.Action == OpExport { // it is every use at once
+		for use := range Deeds() {
+			if use.Has(Counted) && g.Names(use) {
+				return true
+			}
+		}
 	}
 	return g.Names(d)
 }
@@ -372,9 +381,12 @@ type ChangeGrants struct {
 
 func grantSubject(id string) string { return "grant/" + id }
 
-func (c ChangeGrants) concerns(_ *State, r *Resource) {
+func (c ChangeGrants) concerns(s *State, r *Resource) {
 	for _, rule := range c.Remove {
 		r.Scopes = append(r.Scopes, rule.Scope)
+		if g := s.Access().Grant(rule.ID()); g != nil && g.Reach != "" { // nobody removes a deny from above
+			r.Scopes = append(r.Scopes, g.Reach)
+		}
 	}
 	for _, g := range c.Add {
 		if r.Scopes = append(r.Scopes, g.Scope); g.Reach != "" {
@@ -424,6 +436,9 @@ func (c ChangeGrants) apply(x *execution) error {
 		x.state.Access().Grant(r.ID()).remove(x, c.Reason, "")
 	}
 	for _, asked := range c.Add {
+		if lower := x.state.Access().Grant(asked.ID()); lower != nil {
+			lower.remove(x, c.Reason, " (it is made anew)")
+		}
 		g := Grant{
 			Rule: asked.Rule, Reach: asked.Reach, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
 			By: x.entry.Actor, With: x.entry.Credential.Serial, Index: x.index, At: x.state.now, Reason: c.Reason,

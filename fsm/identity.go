@@ -32,6 +32,7 @@ type Resource struct {
 	Purpose Purpose // of a ceremony
 
 	Class   string            // of a key that is to be made
+	Into    string            // the class that a key is to move to: no deny may keep the caller from making it there
 	Scopes  []Scope           // of grants and lockdowns, which are about many keys
 	Also    []Action          // that the command amounts to, and so takes the right to: ActionGrant where the label users gets a name
 	Context map[string]string // of a cipher

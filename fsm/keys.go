@@ -272,9 +272,9 @@ type RotateKey struct {
 func (c RotateKey) key() KeyName { return c.Name }
 func (c RotateKey) dated() bool  { return !c.ActivateAt.IsZero() }
 
-// concerns: a new version puts a suspended key into use again.
+// concerns: a new version puts a suspended key into use again, also after the old one was reported stolen.
 func (c RotateKey) concerns(_ *State, r *Resource) {
-	if c.Suspended && r.Key != nil && !r.Key.Destroyed() && r.Key.suspension().Index != 0 {
+	if k := r.Key; k != nil && !k.Destroyed() && k.PrimaryVersion().stillSuspended().Suspension != nil && (c.Suspended || k.suspension().Index == 0) {
 		r.Also = []Action{ActionResume}
 	}
 }

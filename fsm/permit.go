@@ -231,7 +231,11 @@ func (c RecordException) apply(x *execution) error {
 	case !p.Exception:
 		return refuse(CodeConflict, "key %s version %d is %s, and %s needs no exception: try again", k.Name, v.Version, v.State, c.Operation.Verb())
 	}
-	if err := x.demand(k.Class, x.deed.Action); err != nil {
+	amounts := []Action{x.deed.Action}
+	if v.Suspension != nil { // else reporting a theft would be the way round a suspension
+		amounts = append(amounts, ActionResume)
+	}
+	if err := x.demandAll(k.Class, amounts); err != nil {
 		return err
 	}
 	x.result.KeyID, x.result.Version = k.ID, v.Version

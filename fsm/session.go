@@ -162,21 +162,40 @@ func (c OpenSession) actor(s *State) Actor {
 	return ActorOf(s.cluster.ID, RoleForeign, c.Provider+"/"+c.Name)
 }
 
-// Spelled is a name as logins have it: a mail address has no capitals.
-func (f Foreign) Spelled(w Who) Who {
-	if a := f.Authority(w.Authority()); a != nil && a.Provider != nil && a.Provider.IdentityClaim == "email" && !w.IsGroup() {
-		return Who(a.Name + strings.ToLower(string(w[len(a.Name):])))
+// spelled is a name as logins have it: a mail address has no capitals.
+func (a *ForeignAuthority) spelled(name string) string {
+	if a.Provider.IdentityClaim == "email" {
+		return strings.ToLower(name)
 	}
-	return w
+	return name
+}
+
+// Resolve finds the identity that a name means to a provider's administrator, who knows people by their present names. ErrInvalid: it fits several; the first of a name is NAME~1.
+func (f Foreign) Resolve(w Who) (Who, error) {
+	a := f.Authority(w.Authority())
+	if a == nil || a.Provider == nil || w.IsGroup() {
+		return w, nil
+	}
+	var all []Who
+	names := f.meant(a, string(w))
+	for _, name := range names {
+		if one := Who(a.Name + "/" + name); f.state.Access().Identity(one.Actor(f.state.cluster.ID)) != nil {
+			all = append(all, one)
+		}
+	}
+	if len(all) > 1 {
+		return w, invalid("%s fits several people: %s. Write one of these, and %s~1 for who had that name first; conclave token list shows their sessions", w, joined(all), w)
+	}
+	return append(all, Who(a.Name+"/"+names[0]))[0], nil
 }
 
 // meant lists whom a name means to a provider's administrator: the identity that has it, and those whom the provider called so at their last login.
 func (f Foreign) meant(a *ForeignAuthority, name string) []string {
 	prefix := a.Name + "/"
-	name = strings.TrimPrefix(string(f.Spelled(Who(prefix+strings.TrimPrefix(name, prefix)))), prefix)
+	name, first := strings.CutSuffix(a.spelled(strings.TrimPrefix(name, prefix)), "~1")
 	all := []string{name}
 	for _, known := range f.state.identities.Values() {
-		if other, its := strings.CutPrefix(known.ID.Name(), prefix); its && known.Called == name && other != name {
+		if other, its := strings.CutPrefix(known.ID.Name(), prefix); its && !first && known.Called == name && other != name {
 			all = append(all, other)
 		}
 	}

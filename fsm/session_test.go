@@ -111,7 +111,11 @@ func TestSecondFactor(t *testing.T) {
 	s.clock = s.clock.Add(fsm.FactorLife)
 	s.by(ada, fsm.CodeDenied, change("two"))
 	s.expect(fsm.CodeDenied, fsm.RecordCertificate{Certificate: certificate(fsm.RoleAdministrator, "ghost", "c1", s.clock)})
-	s.by(ada, fsm.CodeDenied, provider("his"))
+	for _, gives := range []fsm.Command{
+		provider("his"), granting(allow("administrator/alice", "sign", "k")), fsm.CreateJoinToken{ID: uuid("t"), Node: "n9", Hash: digest("t"), ExpiresAt: s.clock.Add(time.Hour)},
+	} {
+		s.by(ada, fsm.CodeDenied, gives)
+	}
 
 	for range 5 {
 		s.code(twin, fsm.CodeOK, false)
@@ -170,4 +174,28 @@ func TestARestoreKeepsWhoIsWho(t *testing.T) {
 	if zoe := l.restored.login(l.restored.opening("1", "zoe", "e")); zoe.who() != "sso/zoe" || l.restored.m.State().CertificateRecord(l.opening("1", "zoe", "a").Serial()) != nil {
 		t.Errorf("she is %s, or her session is back", zoe.who())
 	}
+}
+
+func TestANameIsResolvedToOnePerson(t *testing.T) {
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	for i, login := range [][2]string{{"first", "kim@x"}, {"second", "kim@x"}, {"renamed", "old@x"}, {"renamed", "new@x"}} {
+		s.login(s.opening(login[0], login[1], string(rune('a'+i))))
+	}
+	for name, want := range map[fsm.Who]fsm.Who{
+		"sso/kim@x": "", "sso/kim@x~1": "sso/kim@x", "sso/kim@x~2": "sso/kim@x~2", "sso/New@X": "sso/old@x", "sso/old@x": "sso/old@x", "sso/Later@x": "sso/later@x", "@sso/Web": "@sso/Web", "bob": "bob",
+	} {
+		if got, err := s.m.State().Foreign().Resolve(name); (err != nil) != (want == "") || err == nil && got != want {
+			t.Errorf("%s is %s, %v", name, got, err)
+		}
+	}
+}
+
+func TestDenialsOutlastTheirProvidersRemoval(t *testing.T) {
+	s, again := cluster(t, true), provider("sso")
+	again.Returning = true
+	for _, c := range []fsm.Command{provider("sso"), fsm.DenyForeign{Authority: "sso", Identity: "kim"}, fsm.DistrustAuthority{Name: "sso"}, again} {
+		s.must(c)
+	}
+	s.expect(fsm.CodeDenied, s.opening("1", "kim", "a"))
 }

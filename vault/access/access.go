@@ -33,7 +33,10 @@ func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants
 	cmd.Reason = ch.Reason
 	for _, g := range ch.Add {
 		if g.Rule, err = g.Normal(); err == nil {
-			g.Who, err = s.Foreign().Spelled(g.Who), policy.CheckRule(g.Rule)
+			err = policy.CheckRule(g.Rule)
+		}
+		if err == nil {
+			g.Who, err = s.Foreign().Resolve(g.Who)
 		}
 		if g.Deny && err == nil && c.ID.Role() != fsm.RoleAdministrator {
 			g.Reach = reach(s, c, g.Scope)
@@ -75,6 +78,15 @@ func reach(s *fsm.State, c policy.Principal, inner fsm.Scope) fsm.Scope {
 		return around[i]
 	}
 	return ""
+}
+
+// resolve reads whom a caller names.
+func resolve(s *fsm.State, text string) (fsm.Who, error) {
+	who, err := fsm.ParseWho(text)
+	if err != nil {
+		return who, err
+	}
+	return s.Foreign().Resolve(who)
 }
 
 func within(scope fsm.Scope) fsm.Resource { return fsm.Resource{Scopes: []fsm.Scope{scope}} }
@@ -124,7 +136,7 @@ type Filter struct {
 // visible returns what chooses the grants that a caller asks for and may see: his own, and those of the paths that he oversees or governs.
 func (f Filter) visible(s *fsm.State, c policy.Principal) (_ func(*fsm.Grant) bool, err error) {
 	if f.Who != "" {
-		f.Who, err = fsm.ParseWho(string(f.Who))
+		f.Who, err = resolve(s, string(f.Who))
 	}
 	if f.Scope != "" && err == nil {
 		f.Scope, err = fsm.ParseScope(string(f.Scope))
@@ -282,7 +294,7 @@ func (k *Keeper) ChangeGroup(ctx context.Context, c policy.Principal, id fsm.Req
 		cmd.Add = append(cmd.Add, m)
 	}
 	for _, text := range remove {
-		who, err := fsm.ParseWho(text)
+		who, err := resolve(s, text)
 		if err != nil {
 			return 0, invalid(err)
 		}
@@ -294,10 +306,9 @@ func (k *Keeper) ChangeGroup(ctx context.Context, c policy.Principal, id fsm.Req
 
 func member(s *fsm.State, text string) (m fsm.Member, err error) {
 	name, serial, named := strings.Cut(text, "=")
-	if m.Who, err = fsm.ParseWho(name); err != nil {
+	if m.Who, err = resolve(s, name); err != nil {
 		return m, err
 	}
-	m.Who = s.Foreign().Spelled(m.Who)
 	switch origins, c := s.Access().Origins(m.Who), s.CertificateRecord(serial); {
 	case named && c != nil:
 		m.Origin = cmp.Or(c.Origin, serial)
@@ -329,6 +340,9 @@ func (k *Keeper) Groups(ctx context.Context, c policy.Principal) (all []Membersh
 	}
 	for _, g := range s.Access().Groups() {
 		living := s.Approvals().Approvers(fsm.Approval{Groups: []string{g.Name}}, "")
+		if len(g.Members) == 0 { // grants or rules still name it
+			all = append(all, Membership{Group: g.Name})
+		}
 		for _, m := range g.Members {
 			all = append(all, Membership{g.Name, m, slices.Contains(living, m.Who)})
 		}

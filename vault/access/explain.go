@@ -69,7 +69,7 @@ func (k *Keeper) Explain(ctx context.Context, c policy.Principal, q Query) (Expl
 	on.Context = q.Context
 	asked, overseer := c.Asks(s, d, on), oversees(s, c, on)
 	if q.As != "" {
-		who, err := fsm.ParseWho(q.As)
+		who, err := resolve(s, q.As)
 		switch {
 		case !overseer:
 			return Explanation{}, policy.Authorize(s, c, fsm.ReadGrants, on)
@@ -78,7 +78,6 @@ func (k *Keeper) Explain(ctx context.Context, c policy.Principal, q Query) (Expl
 		case who.IsGroup():
 			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see conclave grants list --who %[1]s", who))
 		}
-		who = s.Foreign().Spelled(who)
 		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), knownGroups(s, who), false
 	} else if !overseer && policy.Authorize(s, c, fsm.ReadKey, on) != nil && !asked.Ask(s, nil).Allowed {
 		asked.On.Key = nil // he hears what he would of a key that is not there

@@ -112,11 +112,11 @@ func (k *Keeper) Decide(ctx context.Context, c policy.Principal, id fsm.RequestI
 // Execute gives the command of an approved request again, for its requester. His rights, his second factor and the approvals are checked as for any command.
 func (k *Keeper) Execute(ctx context.Context, c policy.Principal, id fsm.RequestID, request string) (Request, uint64, error) {
 	r, _, err := k.Request(ctx, c, request)
-	switch {
+	switch shown := k.plane.State().CertificateRecord(c.Serial); {
 	case err != nil:
 		return r, 0, err
-	case r.By != c.ID:
-		return r, 0, fmt.Errorf("%w: only %s executes request %s", policy.ErrDenied, fsm.WhoOf(r.By), request)
+	case r.By != c.ID || shown != nil && r.With != "" && r.With != cmp.Or(shown.Origin, shown.Serial):
+		return r, 0, fmt.Errorf("%w: only %s executes request %s, with the certificate or token that has opened it", policy.ErrDenied, fsm.WhoOf(r.By), request)
 	case fsm.Repeated(r.Command):
 		return r, 0, invalid(fmt.Errorf("request %s is executed by giving the same command again, because its result is for you", request))
 	case r.State != Approved && r.State != Waiting && !k.plane.State().Remembers(c.ID, id):

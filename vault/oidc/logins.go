@@ -213,7 +213,9 @@ func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 		return open, errors.New("the provider has left the groups out, because there are too many; have it send only those for this application")
 	case c["events"] != nil: // OpenID Connect Back-Channel Logout §2.4
 		return open, errors.New("it tells of an event, such as a logout, and logs nobody in")
-	case p.IdentityClaim == "email":
+	case p.GroupsClaim != "" && c.at(p.GroupsClaim) == nil: // whoever logs in can leave a scope out
+		return open, fmt.Errorf("it lacks the claim %s, and a deny may name one of the groups: have the provider always send it, if empty", p.GroupsClaim)
+	case p.IdentityClaim == "email" && fsm.IsForeignName(open.Name): // else İ would become i
 		open.Name = strings.ToLower(open.Name)
 	}
 	if p.GroupsClaim != "" { // a group that no grant can name changes nothing

@@ -78,7 +78,10 @@ func TestClaims(t *testing.T) {
 	if open, err := said(t, `{}`).session(byMail); err != nil || open.Name != "kim@example.com" || !slices.Equal(open.Session.Groups, []string{"pay", "web"}) {
 		t.Errorf("%+v, %v", open, err)
 	}
-	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"events":{}}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
+	if open, _ := said(t, `{"email":"kim@maİl.example"}`).session(byMail); fsm.IsForeignName(open.Name) {
+		t.Errorf("another domain's address is %s", open.Name)
+	}
+	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"events":{}}`, `{"realm":{}}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
 		if _, err := said(t, bad).session(byMail); err == nil {
 			t.Errorf("accepted: %s", bad)
 		}

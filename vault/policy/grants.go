@@ -37,6 +37,7 @@ type Answer struct {
 	Conditional bool
 
 	denied      *fsm.Grant // by a path, so naming it says nothing about which keys there are
+	forbidden   bool       // by any deny
 	wantsFactor bool       // nothing else is missing
 }
 
@@ -79,7 +80,7 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 			denied, a.denied = true, g
 		}
 	})
-	a.Allowed, a.wantsFactor = allowed && !denied, a.wantsFactor && !denied
+	a.Allowed, a.wantsFactor, a.forbidden = allowed && !denied, a.wantsFactor && !denied, denied
 	return a
 }
 
@@ -181,8 +182,12 @@ func (q Question) misses(g *fsm.Grant) string {
 			return "it is outside the hours"
 		}
 	}
+	whatever := fsm.ReadKey // the context is: who may use a key in one may see it,
+	if g.Deny {
+		whatever = fsm.OpExport // and who may not use it in one may not take it away
+	}
 	for _, pair := range g.Context {
-		if value, given := q.On.Context[pair.Name]; (!given || value != pair.Value) && (g.Deny || q.Deed.Action != fsm.ReadKey) {
+		if value, given := q.On.Context[pair.Name]; (!given || value != pair.Value) && q.Deed.Action != whatever {
 			return MissesContext
 		}
 	}

@@ -164,3 +164,40 @@ func TestADateTakesTheRightToWhatItDoes(t *testing.T) {
 		}
 	}
 }
+
+// TestNoDetourGetsRoundADeny: by a class's period, by a move into a class, by an export, by a data key, or by removing it.
+func TestNoDetourGetsRoundADeny(t *testing.T) {
+	mine := fsm.Class{Name: "mine", Lease: fsm.LeaseLeased, UsageLog: fsm.UsageBuffered, MinDestroyWait: 30 * 24 * time.Hour}
+	short, signs := mine, denying(rule("sam", "key.sign", "shop"))
+	short.OriginatorPeriod = time.Hour
+	for _, c := range []struct {
+		deny    fsm.Rule
+		command fsm.Command
+	}{
+		{denying(rule("sam", "revoke", "shop")), fsm.UpdateClass{Class: short}},
+		{denying(rule("sam", "create", "class:mine")), fsm.SetKeyClass{Name: "shop/a", Class: "mine"}},
+		{signs, fsm.ExportKey{Name: "shop/a"}},
+		{with(denying(rule("sam", "decrypt", "shop")), func(r *fsm.Rule) { r.Context = []fsm.Label{{Name: "tenant", Value: "7"}} }), fsm.ExportKey{Name: "shop/a"}},
+		{denying(rule("sam", "encrypt", "shop")), nil},
+	} {
+		s := newStage(t)
+		sam := s.caller(fsm.RoleUser, "sam", "b1")
+		s.apply(requestID(), fsm.CreateClass{Class: mine})
+		s.grant(rule("sam", "administrator", "*"))
+		ask := func() error {
+			if c.command == nil {
+				return policy.Authorize(s.m.State(), sam, fsm.OpDataKey, fsm.Resource{Name: "shop/a"})
+			}
+			return policy.Authorize(s.m.State(), sam, fsm.ActionOf(c.command), s.m.State().Concerned(c.command))
+		}
+		before := ask()
+		if s.grant(c.deny); before != nil || ask() == nil {
+			t.Errorf("%s, %T: %v before, and %v after", c.deny, c.command, before, ask())
+		}
+	}
+	s := newStage(t)
+	sam, removal := s.caller(fsm.RoleUser, "sam", "b1"), fsm.ChangeGrants{Remove: []fsm.Rule{signs}}
+	if s.grant(rule("sam", "administrator", "shop"), signs); policy.Authorize(s.m.State(), sam, fsm.ActionGrant, s.m.State().Concerned(removal)) == nil {
+		t.Error("he removes a deny from above")
+	}
+}

@@ -180,7 +180,7 @@ func logoutCommand(e *Env) *cobra.Command {
 func providerCommand(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "provider", Short: "Issuers of OpenID Connect or of other JWTs, whose people can log in"}
 	remove, deny := pkiDistrust(e), pkiDeny(e) // a provider is a foreign authority
-	remove.Use, remove.Short = "remove NAME", "End all its sessions and logins, and the grants of its people"
+	remove.Use, remove.Short = "remove NAME", "End all its sessions and logins; its people's grants stay, and are listed as orphaned"
 	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "End somebody's sessions, and refuse his logins"
 	deny.Flags().Lookup("serial").Hidden = true
 	deny.Long = "End somebody's sessions, and refuse his logins. A name means whoever has it here, and whoever the provider called so at his last login. It says whose sessions have ended."
@@ -282,7 +282,7 @@ A claim inside another is written with a slash: kubernetes.io/namespace.`,
 }
 
 func returningFlag(c *cobra.Command, req *vaultpb.TrustAuthorityRequest) {
-	c.Flags().BoolVar(&req.Returning, "returning", false, "it is the one that had this name before: labels that still name its people count again")
+	c.Flags().BoolVar(&req.Returning, "returning", false, "it is the one that had this name before: grants and labels that still name its people count again")
 }
 
 func factorCommand(e *Env) *cobra.Command {

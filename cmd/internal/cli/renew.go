@@ -122,6 +122,9 @@ func renew(e *Env, cmd *cobra.Command, r renewal) error {
 	if err != nil {
 		return err
 	}
+	if e.flags.tokenFile != "" {
+		return badArgument("this renews a certificate, and --token-file names a token", "conclave token renew")
+	}
 	old, err := leafOf(cfg.Certificate)
 	if err != nil {
 		return badArgument("there is no certificate to renew", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
