@@ -52,24 +52,43 @@ type UseKind struct {
 }
 
 // Replay sums up the uses that were made. With a change, which is tried and not made, only those that it would refuse and the present state would not.
+// Who oversees a path may ask about it, and hears of its keys only.
 func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, change func(*fsm.State) (fsm.Command, error), token string) (out Replayed, err error) {
-	now, err := u.plane.CurrentFor(ctx, c, fsm.ReadUses, fsm.Resource{})
+	now, err := u.plane.CurrentFor(ctx, c, fsm.ListGrants, fsm.Resource{})
 	if err != nil {
 		return out, err
 	}
-	var then *fsm.State
+	var cmd fsm.Command
+	on := now.OfKey(f.Key)
 	if change != nil {
-		if then, out.Needs, err = u.try(ctx, now, c, change); err != nil {
+		if cmd, err = change(now); err != nil {
+			return out, err
+		}
+		on = now.Concerned(cmd)
+	}
+	stranger := policy.Authorize(now, c, fsm.ReadUses, fsm.Resource{})
+	sees := func(on fsm.Resource) bool {
+		return stranger == nil || policy.Authorize(now, c, fsm.ReadGrants, fsm.Resource{Name: on.Name, Key: on.Key, Scopes: on.Scopes}) == nil
+	}
+	if !sees(on) || f.Key != "" && !sees(now.OfKey(f.Key)) {
+		return out, stranger
+	}
+	var then *fsm.State
+	if cmd != nil {
+		if then, out.Needs, err = u.try(ctx, now, c, cmd); err != nil {
 			return out, err
 		}
 	}
 	lines, used := map[UseKind]UseLine{}, map[*fsm.Grant]bool{}
 	for range replayPages {
-		page, err := u.List(ctx, c, f, token, control.MaxPage)
+		page, err := u.list(ctx, f, token, control.MaxPage)
 		if err != nil {
 			return out, err
 		}
 		for _, use := range page.Uses {
+			if !sees(now.OfKey(fsm.KeyName(use.Key))) {
+				continue
+			}
 			if kind, counts := use.replay(now, then, func(g *fsm.Grant) { used[g] = true }); counts {
 				lines[kind] = UseLine{kind, lines[kind].Count + 1, use.Time}
 			}
@@ -87,12 +106,8 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 	return out, nil
 }
 
-// try returns the state that a change would lead to. Whoever may read the usage logs may ask, also about a change that he could not make.
-func (u *Uses) try(ctx context.Context, s *fsm.State, c policy.Principal, change func(*fsm.State) (fsm.Command, error)) (*fsm.State, fsm.Needs, error) {
-	cmd, err := change(s)
-	if err != nil {
-		return nil, fsm.Needs{}, err
-	}
+// try returns the state that a change would lead to. The caller need not have the right to make it.
+func (u *Uses) try(ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.Command) (*fsm.State, fsm.Needs, error) {
 	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: fsm.RequestID(uuid.Must(uuid.NewV7()).String()), Time: u.plane.Clock.Stamp(ctx)})
 	return then, needs, control.Refusal(r)
 }

@@ -67,6 +67,10 @@ func (u *Uses) List(ctx context.Context, c policy.Principal, f UseFilter, token 
 	if err := u.plane.Authorize(ctx, c, fsm.ReadUses, fsm.Resource{}); err != nil {
 		return UsePage{}, err
 	}
+	return u.list(ctx, f, token, limit)
+}
+
+func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (UsePage, error) {
 	q, err := u.query(f, limit)
 	if err != nil {
 		return UsePage{}, err

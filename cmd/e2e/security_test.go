@@ -196,7 +196,9 @@ func (s *siege) requests(olga, omar, otto officer) {
 	s.refused("altered: another command than was approved", kind.NeedsApproval, s.give(longer))
 	_, err := olga.ExecuteRequest(s.Context(), &vaultpb.ExecuteRequestRequest{Id: r.GetId()})
 	s.refused("altered: executed by another than the requester", kind.Denied, err)
-	_, err = s.cluster.sdk(s, s.cluster.issued(s.T, "administrator", s.adminName()), s.node.api).ChangeKey(s.Context(), proto.CloneOf(destroy))
+	rogue := s.cluster.cluster
+	rogue.admin = s.cluster.issued(s.T, "administrator", "rogue-"+s.node.id)
+	_, err = s.cluster.sdk(s, rogue.issued(s.T, "administrator", s.adminName()), s.node.api).ChangeKey(s.Context(), proto.CloneOf(destroy))
 	s.refused("altered: executed with another certificate of the requester's name", kind.NeedsApproval, err)
 	s.cluster.admin.ok(s, "key", "update", destroy.GetName(), "--label", "holds=everything")
 	s.refused("altered: the key has changed since", kind.Conflict, s.give(destroy))

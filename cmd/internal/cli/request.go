@@ -205,25 +205,24 @@ func requestDecide(e *Env, approve bool) *cobra.Command {
 }
 
 func requestWait(e *Env) *cobra.Command {
-	return &cobra.Command{
+	return asApprover(e, &cobra.Command{
 		Use: "wait ID", Short: "Wait until your request is approved, and execute it", Args: cobra.ExactArgs(1), ValidArgsFunction: e.completing(firstArgument(requestIDs)),
 		Long: `Wait until your request is approved, and execute it. It fails when the request is rejected or expires; --timeout ends the wait sooner.
 
 A command whose result is for you, such as a signature, an export or a new key, is not executed here: give it again when this returns.`,
-		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			reply, err := awaitVerdict(cmd.Context(), e, c, args[0])
-			switch r := reply.GetRequest(); {
-			case err != nil, r.GetState() == fsm.RequestExecuted:
-			case r.GetState() != "approved":
-				return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", r.GetId(), r.GetState(), r.GetEndReason()), ": "), nil)
-			case r.GetRepeat():
-				e.say("it is approved: give the same command again")
-			default:
-				reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.flags.requestID})
-			}
-			return showRequest(e, reply, err)
-		}),
-	}
+	}, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := awaitVerdict(cmd.Context(), e, c, args[0])
+		switch r := reply.GetRequest(); {
+		case err != nil, r.GetState() == fsm.RequestExecuted:
+		case r.GetState() != "approved":
+			return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", r.GetId(), r.GetState(), r.GetEndReason()), ": "), nil)
+		case r.GetRepeat():
+			e.say("it is approved: give the same command again")
+		default:
+			reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.flags.requestID})
+		}
+		return showRequest(e, reply, err)
+	})
 }
 
 // awaitVerdict asks until a request waits no more. People take hours, so it outlasts a cluster that is away for a while.
