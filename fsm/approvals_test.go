@@ -506,3 +506,41 @@ func TestAnApprovalIsForOneCredential(t *testing.T) {
 	}
 	b.by(till, fsm.CodeOK, destroyK)
 }
+
+// TestAnApprovalIsNotKeptForMore: something harmless is approved and held back, and then made to reach further.
+func TestAnApprovalIsNotKeptForMore(t *testing.T) {
+	drill := fsm.StartLockdown{Selector: fsm.Selector{Label: fsm.Label{Name: "users", Value: "bob"}}, Reason: "drill"}
+	scratch, _ := fsm.New().State().Classes().Get(fsm.ClassStandard)
+	scratch.Name = "scratch"
+	lower, move, toTeam := scratch, fsm.SetKeyClass{Name: "k", Class: "scratch"}, granting(allow("@team", "sign", "k"))
+	lower.DecryptWhileSuspended = true
+	for _, c := range []struct {
+		held  fsm.Command
+		widen func(*stage)
+	}{
+		{fsm.UpdateClass{Class: lower}, func(s *stage) { s.must(move) }},
+		{granting(allow("mal", "sign", "class:scratch")), func(s *stage) { s.must(move) }},
+		{fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: "mal"}}}, func(s *stage) { s.approved(toTeam, custodian("bo")) }},
+		{fsm.UpdateKey{Name: "k", RemoveLabels: []string{"users"}}, func(s *stage) { s.must(fsm.StartLockdown{Selector: drill.Selector, Reason: "theft"}) }},
+	} {
+		s := afterBackup(t).stage
+		s.hire(fsm.RoleUser, "mal", "b1")
+		for _, before := range []fsm.Command{
+			fsm.CreateClass{Class: scratch}, fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: "administrator/alice"}}}, granting(allow("@team", "sign", "toy")), drill,
+			fsm.RequireApproval{Rule: fsm.Approval{Operation: "grant", Quorum: 1}},
+		} {
+			s.must(before)
+		}
+		s.by(custodian("bo"), fsm.CodeOK, s.verdict(custodian("bo"), s.asks(c.held), true))
+		c.widen(s)
+		s.expect(fsm.CodeConflict, c.held)
+	}
+}
+
+func TestAnExpiredTokenIsRenewedWithApproval(t *testing.T) {
+	s := afterBackup(t).stage
+	id, _ := s.token(fsm.RoleUser)
+	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "grant", Quorum: 1}})
+	s.clock = s.recorded(id).Token.Expires.Add(time.Second)
+	s.by(s.holder("a1"), fsm.CodeNeedsApproval, fsm.RenewToken{ID: id})
+}

@@ -156,13 +156,13 @@ func (x *execution) request() (*ChangeRequest, error) {
 	}}, nil
 }
 
-// basis is the hash of what approvers take for granted: the rules, the key with its class, and what else the command says.
+// basis is the hash of what approvers take for granted: the rules, the key with its class and its lockdowns, and what else the command says.
 func (x *execution) basis(needs []Approval) [32]byte {
 	all := []any{needs}
 	if on := x.state.Concerned(x.entry.Command); on.Key != nil {
 		k := *on.Key
 		k.Revision, k.Barrier = 0, Barrier{} // they move when a change comes into force
-		all = append(all, k, x.state.Classes().Record(k.Class))
+		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !l.Chooses(on.Key) }))
 	}
 	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {
 		all = append(all, c.basis(x.state))
@@ -209,6 +209,12 @@ func (x *execution) why(first string) string {
 	all, groups := []string{first}, x.named()
 	if c := x.state.CertificateRecord(x.requester().origin()); c != nil && c.By.Role() == RoleAdministrator && c.By != x.entry.Actor && x.state.now.Sub(c.NotBefore) < 7*day {
 		all = append(all, fmt.Sprintf("the requester's credential is new, and was issued by %s", WhoOf(c.By)))
+	}
+	switch c := x.entry.Command.(type) {
+	case UpdateClass:
+		all = append(all, fmt.Sprintf("the class has %d keys", x.state.Classes().Count(c.Class.Name)))
+	case ChangeGroup:
+		all = append(all, fmt.Sprintf("%d grants name the group", len(x.state.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) }))))
 	}
 	for _, g := range groups[:min(shown, len(groups))] {
 		var members []Who

@@ -30,14 +30,19 @@ type SetKeyClass struct {
 	Reason string  `cbor:"3,keyasint,omitempty"`
 }
 
-func (c SetKeyClass) key() KeyName       { return c.Name }
-func (c SetKeyClass) basis(s *State) any { return s.Classes().Record(c.Class) }
-func (c UpdateClass) basis(s *State) any { return s.Classes().Record(c.Class.Name) }
+func (c SetKeyClass) key() KeyName { return c.Name }
+func (c SetKeyClass) basis(s *State) any {
+	return []any{s.Classes().Record(c.Class), s.Access().ids(func(g *Grant) bool { return g.Scope == ScopeOfClass(c.Class) })}
+}
+func (c UpdateClass) basis(s *State) any {
+	return []any{s.Classes().Record(c.Class.Name), s.cluster.Moved, s.cluster.Lockdowns}
+}
 func (c DeleteClass) basis(s *State) any { return s.Classes().Record(c.Name) }
 
+// concerns: to change a class is to give each of its keys another.
 func (c UpdateClass) concerns(s *State, r *Resource) {
 	if was, known := s.Classes().Get(c.Class.Name); known {
-		r.Scopes, r.Also = []Scope{ScopeOfClass(was.Name)}, c.Class.hastens(was)
+		r.Scopes, r.Also = []Scope{ScopeOfClass(was.Name)}, append(c.Class.hastens(was), ActionOf(SetKeyClass{}))
 	}
 }
 
@@ -49,6 +54,9 @@ func (c SetKeyClass) concerns(s *State, r *Resource) {
 	}
 	if r.Key != nil && s.Access().widens(r.Key.Class, c.Class) {
 		r.Also = append(r.Also, ActionGrant)
+		for _, deny := range s.Access().naming(func(g *Grant) bool { return g.Deny && g.Scope == ScopeOfClass(r.Key.Class) }) {
+			r.Governed = append(r.Governed, cmp.Or(deny.Reach, deny.Scope))
+		}
 	}
 }
 
@@ -274,7 +282,7 @@ func (c SetKeyClass) apply(x *execution) error {
 	}
 	is.noteLeaving(x, was)
 	k.voidUses(x)
-	k.Class = is.Name
+	k.Class, x.state.cluster.Moved = is.Name, x.index
 	x.state.setKey(k)
 	x.result.KeyID = k.ID
 	x.emit(Event{

@@ -58,6 +58,7 @@ type Cluster struct {
 
 	Approvals []Approval `cbor:"23,keyasint,omitempty"` // that it demands beside those of classes
 	Lockdowns []Lockdown `cbor:"24,keyasint,omitempty"`
+	Moved     uint64     `cbor:"25,keyasint,omitempty"` // index at which a key last changed its class: what was approved of a class was for the keys before
 }
 
 // FormerNode is a node that was removed.

@@ -372,6 +372,14 @@ func (a Access) naming(match func(*Grant) bool) []*Grant {
 	return slices.DeleteFunc(a.Grants(), func(g *Grant) bool { return !match(g) })
 }
 
+// ids are those of the grants that match.
+func (a Access) ids(match func(*Grant) bool) (all []string) {
+	for _, g := range a.naming(match) {
+		all = append(all, g.ID())
+	}
+	return all
+}
+
 // ChangeGrants removes grants and adds others, all or none.
 type ChangeGrants struct {
 	Remove []Rule  `cbor:"1,keyasint,omitempty"`
@@ -409,11 +417,14 @@ func (c ChangeGrants) grows(*State) bool {
 	return slices.ContainsFunc(c.Add, func(g Grant) bool { return !g.Deny })
 }
 
-// basis: a grant that was removed and made again is another one.
+// basis: a grant that was removed and made again is another one, and so is a class that has other keys.
 func (c ChangeGrants) basis(s *State) any {
 	var made []uint64
 	for _, r := range c.Remove {
 		made = append(made, s.Access().Grant(r.ID()).Index)
+	}
+	if slices.ContainsFunc(s.Concerned(c).Scopes, func(scope Scope) bool { _, byClass := scope.Class(); return byClass }) {
+		made = append(made, s.cluster.Moved)
 	}
 	return made
 }

@@ -286,6 +286,9 @@ func TestNobodyElseGetsRoundAnAdministratorsDeny(t *testing.T) {
 	s.must(fsm.ChangeGroup{Name: "banned", Add: []fsm.Member{{Who: "lead"}}})
 	s.by(lead, fsm.CodeOK, granting(first))
 	s.must(granting(first, forbid("lead", "sign", "class:standard"), forbid("@banned", "sign", "*")))
+	if on := s.m.State().Concerned(fsm.SetKeyClass{Name: "k", Class: "twin"}); !slices.Equal(on.Governed, []fsm.Scope{"class:standard"}) {
+		t.Errorf("the move gets away from denies on %v", on.Governed)
+	}
 	for _, c := range []fsm.Command{
 		removing(first), fsm.SetKeyClass{Name: "k", Class: "twin"}, fsm.ChangeGroup{Name: "banned", Remove: []fsm.Who{"lead"}}, fsm.ChangeGroup{Name: "banned", Add: []fsm.Member{{Who: "administrator/alice"}}},
 	} {

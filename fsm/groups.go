@@ -163,9 +163,20 @@ type ChangeGroup struct {
 	Reason string   `cbor:"4,keyasint,omitempty"`
 }
 
-func (c ChangeGroup) urgent() bool       { return len(c.Add) == 0 }
-func (c ChangeGroup) grows(*State) bool  { return len(c.Add) > 0 }
-func (c ChangeGroup) basis(s *State) any { return s.Access().Group(c.Name) }
+func (c ChangeGroup) urgent() bool      { return len(c.Add) == 0 }
+func (c ChangeGroup) grows(*State) bool { return len(c.Add) > 0 }
+func (c ChangeGroup) basis(s *State) any {
+	return []any{s.Access().Group(c.Name), s.Access().ids(func(g *Grant) bool { return g.Who == groupWho(c.Name) }), s.Approvals().naming(c.Name)}
+}
+
+// concerns: whoever changes a group changes every grant that names it.
+func (c ChangeGroup) concerns(s *State, r *Resource) {
+	for _, g := range s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) }) {
+		r.Scopes, r.Also = append(r.Scopes, cmp.Or(g.Reach, g.Scope)), []Action{ActionGrant}
+	}
+	slices.Sort(r.Scopes)
+	r.Scopes = slices.Compact(r.Scopes)
+}
 
 // apply is always a restriction, because a deny may name the group. New approvers are approved by the present ones, or an administrator could appoint his own.
 func (c ChangeGroup) apply(x *execution) error {

@@ -51,7 +51,11 @@ type RotatePublicKey struct {
 func (c RotatePublicKey) key() KeyName { return c.Next.Name }
 func (c RotatePublicKey) dated() bool  { return c.Next.dated() }
 
-func (c RotatePublicKey) concerns(s *State, r *Resource) { c.Next.concerns(s, r) }
+// concerns: the caller chooses whose signatures count, as by an import.
+func (c RotatePublicKey) concerns(s *State, r *Resource) {
+	c.Next.concerns(s, r)
+	r.Also = append(r.Also, ActionOf(ImportKey{}))
+}
 
 func (c RotatePublicKey) apply(x *execution) error { return c.Next.add(x, true) }
 

@@ -106,6 +106,9 @@ func (c RenewToken) apply(x *execution) error {
 	if token.RevokedAt != 0 || x.state.now.After(token.NotAfter) || !token.valid(x.state.now) && !by.administers(x.state.now) {
 		return refuse(CodeDenied, "token %s was revoked or has ended; an administrator with a certificate renews an expired one, or makes another: conclave token create", token.Serial)
 	}
+	if err := x.demandIf(!token.valid(x.state.now), approveGrant); err != nil { // it is as good as a new one
+		return err
+	}
 	next := *token.Token
 	next.Expires = min(x.state.now.Add(next.Terms.TTL), token.NotAfter)
 	if gain := next.Expires.Sub(token.Token.Expires); gain <= 0 || gain < next.Terms.TTL/4 && next.Expires != token.NotAfter {

@@ -264,7 +264,7 @@ func (n census) listed(g *fsm.Grant) Listed {
 		return Listed{g, "nobody has logged in as " + string(g.Who) + " yet; conclave token list shows the names of sessions"}
 	case n.gone(g.Owner) != "" && !strings.HasPrefix(string(g.Owner), string(fsm.RoleCustodian)+"/"):
 		return Listed{g, "its owner is gone: " + n.gone(g.Owner)}
-	case g.Deny || g.Scope == fsm.Everything || g.Names(fsm.ActionOf(fsm.CreateKey{}).Deed()):
+	case g.Scope == fsm.Everything || g.Names(fsm.ActionOf(fsm.CreateKey{}).Deed()):
 	case byClass && n.state.Classes().Count(class) == 0, !byClass && !n.hasKey(fsm.KeyName(g.Scope)):
 		return Listed{g, "there is no key in " + string(g.Scope)}
 	}

@@ -165,7 +165,7 @@ func TestADateTakesTheRightToWhatItDoes(t *testing.T) {
 	}
 }
 
-// TestNoDetourGetsRoundADeny: by a class's period, by a move into a class, by an export, by a data key, or by removing it.
+// TestNoDetourGetsRoundADeny: by a class's period, by a move into a class, by a group, by an export, by a data key, or by removing it.
 func TestNoDetourGetsRoundADeny(t *testing.T) {
 	mine := fsm.Class{Name: "mine", Lease: fsm.LeaseLeased, UsageLog: fsm.UsageBuffered, MinDestroyWait: 30 * 24 * time.Hour}
 	short, signs := mine, denying(rule("sam", "key.sign", "shop"))
@@ -176,6 +176,9 @@ func TestNoDetourGetsRoundADeny(t *testing.T) {
 	}{
 		{denying(rule("sam", "revoke", "shop")), fsm.UpdateClass{Class: short}},
 		{denying(rule("sam", "create", "class:mine")), fsm.SetKeyClass{Name: "shop/a", Class: "mine"}},
+		{denying(rule("sam", "grant.change", "hr")), fsm.ChangeGroup{Name: "hr", Add: []fsm.Member{{Who: "sam"}}}},
+		{denying(rule("sam", "import", "shop")), fsm.RotatePublicKey{Next: fsm.RotateKey{Name: "shop/a"}}},
+		{denying(rule("sam", "security-officer", "shop")), fsm.UpdateClass{Class: mine}},
 		{signs, fsm.ExportKey{Name: "shop/a"}},
 		{with(denying(rule("sam", "decrypt", "shop")), func(r *fsm.Rule) { r.Context = []fsm.Label{{Name: "tenant", Value: "7"}} }), fsm.ExportKey{Name: "shop/a"}},
 		{denying(rule("sam", "encrypt", "shop")), nil},
@@ -183,7 +186,8 @@ func TestNoDetourGetsRoundADeny(t *testing.T) {
 		s := newStage(t)
 		sam := s.caller(fsm.RoleUser, "sam", "b1")
 		s.apply(requestID(), fsm.CreateClass{Class: mine})
-		s.grant(rule("sam", "administrator", "*"))
+		s.apply(requestID(), fsm.ChangeGroup{Name: "hr", Add: []fsm.Member{{Who: "sam"}}})
+		s.grant(rule("sam", "administrator", "*"), rule("@hr", "decrypt", "hr"))
 		ask := func() error {
 			if c.command == nil {
 				return policy.Authorize(s.m.State(), sam, fsm.OpDataKey, fsm.Resource{Name: "shop/a"})
@@ -199,5 +203,8 @@ func TestNoDetourGetsRoundADeny(t *testing.T) {
 	sam, removal := s.caller(fsm.RoleUser, "sam", "b1"), fsm.ChangeGrants{Remove: []fsm.Rule{signs}}
 	if s.grant(rule("sam", "administrator", "shop"), signs); policy.Authorize(s.m.State(), sam, fsm.ActionGrant, s.m.State().Concerned(removal)) == nil {
 		t.Error("he removes a deny from above")
+	}
+	if policy.Authorize(s.m.State(), sam, fsm.ActionOf(fsm.SetKeyClass{}), fsm.Resource{Name: "shop/a", Governed: []fsm.Scope{fsm.Everything}}) == nil {
+		t.Error("he moves a key from under a deny from above")
 	}
 }

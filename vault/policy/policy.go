@@ -130,8 +130,11 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 	if there := (fsm.Resource{Name: on.Name, Class: on.Into}); on.Into != "" && (p.Asks(s, d, there).Ask(s, nil).forbidden || p.Asks(s, fsm.DeedOf(fsm.CreateKey{}), there).Ask(s, nil).forbidden) {
 		return false, fmt.Errorf("%w: a deny keeps you from making this key in class %s, or from moving it there", ErrRole, on.Into)
 	}
+	if len(on.Governed) > 0 && Authorize(s, p, fsm.ActionGrant, fsm.Resource{Scopes: on.Governed}) != nil {
+		return false, fmt.Errorf("%w: a deny names the key's class, and only who may remove that takes a key out of it", ErrRole)
+	}
 	also := on.Also
-	on.Also, on.Into = nil, ""
+	on.Also, on.Into, on.Governed = nil, "", nil
 	for _, other := range also {
 		if Authorize(s, p, other, on) != nil {
 			return false, fmt.Errorf("%w: this amounts to %s, and you have no right to that", ErrRole, other.Granted())
