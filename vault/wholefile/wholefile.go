@@ -33,16 +33,36 @@ func draftOf(path string) string {
 // ErrBusy: another process is writing the file.
 var ErrBusy = errors.New("another process is writing it; try again")
 
-// openDraft opens path's draft, empty, for this process alone: whoever holds its lock is writing. It gets mode 0600.
+// openDraft makes path's draft for this process alone: whoever holds its lock is writing. One that is there is never written to, because somebody else may have made it, and read it.
 func openDraft(path string) (*os.File, error) {
-	f, err := os.OpenFile(draftOf(path), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, privateMode)
-	if err != nil {
+	if err := dropDraft(path); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(draftOf(path), os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, ErrBusy
+	} else if err != nil {
 		return nil, err
 	}
 	if err := claimDraft(f); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
+}
+
+// dropDraft removes path's draft, unless somebody is writing it.
+func dropDraft(path string) error {
+	f, err := os.OpenFile(draftOf(path), os.O_RDWR|unix.O_NOFOLLOW, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := claimDraft(f); err != nil {
+		return err
+	}
+	return os.Remove(f.Name())
 }
 
 func claimDraft(f *os.File) error {
@@ -57,7 +77,7 @@ func claimDraft(f *os.File) error {
 	if named, err := os.Stat(f.Name()); err != nil || !os.SameFile(mine, named) {
 		return ErrBusy
 	}
-	return errors.Join(f.Chmod(privateMode), f.Truncate(0))
+	return nil
 }
 
 // Create writes a file that did not exist. The error matches fs.ErrExist when there was one, which is left as it was.
@@ -135,7 +155,7 @@ func place(path string, mode os.FileMode, move func(from, to string) error, writ
 	if err != nil {
 		return err
 	}
-	defer f.Close() // last: the lock keeps others from emptying the draft before it is in its place
+	defer f.Close() // last: the lock keeps others from removing the draft before it is in its place
 	err = write(f)
 	if err == nil {
 		err = errors.Join(f.Chmod(mode), f.Sync())
@@ -151,17 +171,8 @@ func place(path string, mode os.FileMode, move func(from, to string) error, writ
 
 // DropDraft removes what a crash left behind beside path. What it cannot remove is left: it is looked at again each time.
 func DropDraft(path string) {
-	t, err := find(path)
-	if err != nil || t.file == "" {
-		return
-	}
-	f, err := os.OpenFile(draftOf(t.file), os.O_RDWR|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return
-	}
-	defer f.Close()
-	if claimDraft(f) == nil {
-		_ = os.Remove(f.Name())
+	if t, err := find(path); err == nil && t.file != "" {
+		_ = dropDraft(t.file)
 	}
 }
 

@@ -157,3 +157,19 @@ func TestAMountedFileIsNotReplaced(t *testing.T) {
 		t.Error("and it can be replaced")
 	}
 }
+
+// TestAPlantedDraftGetsNothing: whoever has put it there may have it open.
+func TestAPlantedDraftGetsNothing(t *testing.T) {
+	dir := t.TempDir()
+	planted, err := os.Create(filepath.Join(dir, ".key.new"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer planted.Close()
+	if err := wholefile.Create(filepath.Join(dir, "key"), []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if seen, err := io.ReadAll(planted); err != nil || len(seen) > 0 {
+		t.Errorf("%q, %v", seen, err)
+	}
+}

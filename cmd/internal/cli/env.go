@@ -450,7 +450,7 @@ func (e *Env) stream(path string, write func(io.Writer) error) error {
 		return write(e.deps.Stdout)
 	}
 	if holdsSecret(path) {
-		return badArgument(path+" holds a private key, a custodian's identity or a token, and is not overwritten", "another --out, or remove the file")
+		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten", "another --out, or remove the file")
 	}
 	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
 }
@@ -467,7 +467,8 @@ func holdsSecret(path string) bool {
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, 64))
 	defer clear(head)
-	return warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
+	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
+	return backup || warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
 		return bytes.Contains(head, []byte(mark))
 	})
 }
