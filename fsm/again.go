@@ -32,11 +32,16 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 	if outlives(m.work, e.Command) {
 		return Taken{Applied: true}, m.outliveAuthority(m.alone(index, e, first))
 	}
+	if c, group := e.Command.(ChangeGroup); group {
+		c.noteAbsent(m.work)
+	}
 	parts, about := takes(m.work, e.Command)
 	var taken Taken
 	var against []string
 	if subject := putsOff(m.work, e.Command); subject != "" {
 		about, against = subject, []string{"it put an end off, which would come too soon, and for good: do that again"}
+	} else if c, update := e.Command.(UpdateKey); update && c.locksDown(m.work) {
+		about, against = keySubject(c.Name), []string{"it brought the key under a lockdown: give it the label or the owner again"}
 	} else if len(parts) == 0 {
 		return Taken{}, nil
 	}
@@ -70,6 +75,13 @@ func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) 
 			taken.Applied = true
 		default:
 			against = append(against, r.Message)
+		}
+	}
+	if c, lockdown := e.Command.(StartLockdown); lockdown && len(against) == 0 {
+		missed := c.missed(m.work)
+		for _, subject := range missed {
+			taken = Taken{Held: strings.Join(missed, ", "), Why: "the lockdown chose keys by a label or an owner that they may have got after the backup"}
+			x.hold(subject, taken.Why)
 		}
 	}
 	if len(against) == 0 {
@@ -199,6 +211,11 @@ func takes(s *State, c Command) ([]Command, string) {
 		}
 		for _, g := range narrowing.Add {
 			parts = append(parts, ChangeGrants{Add: []Grant{g}, Reason: c.Reason})
+			if group := s.Access().Group(strings.TrimPrefix(string(g.Who), "@")); group != nil && g.Who.IsGroup() {
+				for _, g.Who = range group.Absent {
+					parts = append(parts, ChangeGrants{Add: []Grant{g}, Reason: c.Reason})
+				}
+			}
 		}
 		return parts, clusterSubject
 	case DecideReview: // its command is in the log only if it revoked

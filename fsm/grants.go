@@ -166,9 +166,14 @@ func (r Role) oversees() bool { return r == RoleAdministrator || r == RoleAudito
 
 func (g *Grant) byAdministrator() bool { return g.By.Role() == RoleAdministrator }
 
-// Yields reports whether a deny gives way to a grant of an action: a team denies uses of its keys to anybody, and takes nothing from the officers above it.
+// Yields reports whether a deny gives way to a grant of an action: a team denies uses of its keys to anybody, and takes nothing from the officers above it,
+// who are those of a wider path, or of a class.
 func (g *Grant) Yields(d *Deed, to *Grant) bool {
-	return !g.byAdministrator() && RoleOfficer.Has(d) && !cmp.Or(g.Reach, g.Scope).Contains(to.Scope)
+	reach := cmp.Or(g.Reach, g.Scope)
+	_, ofClass := reach.Class()
+	_, toClass := to.Scope.Class()
+	above := !reach.Contains(to.Scope) && (to.Scope.Contains(reach) || toClass && !ofClass)
+	return above && !g.byAdministrator() && RoleOfficer.Has(d)
 }
 
 // denied finds a deny that an administrator has made, and nobody else gets round; nil if there is none, or if an administrator asks.

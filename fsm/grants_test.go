@@ -296,3 +296,52 @@ func TestNobodyElseGetsRoundAnAdministratorsDeny(t *testing.T) {
 		s.must(c)
 	}
 }
+
+func TestNoTokenGetsIntoTheLog(t *testing.T) {
+	secret, _ := warrant.NewSecret()
+	r, _ := afterBackup(t).apply(ofK(fsm.ActionSuspend, 0, "leaked: "+warrant.FormatToken(strings.Repeat("a", 32), secret, false)))
+	if r.Code != fsm.CodeInvalid || strings.Contains(r.Message, secret) {
+		t.Errorf("%+v", r)
+	}
+}
+
+// TestARestoreMissesNobody: who got the label, the owner or the group after the backup is stopped there, too.
+func TestARestoreMissesNobody(t *testing.T) {
+	shop := fsm.Label{Name: "team", Value: "shop"}
+	label, lockdown := fsm.UpdateKey{Name: "k", SetLabels: []fsm.Label{shop}}, fsm.StartLockdown{Selector: fsm.Selector{Label: shop}, Reason: "theft"}
+	for _, orders := range [][]fsm.Command{
+		{label, lockdown},
+		{fsm.CreateKey{ID: fsm.KeyID(uuid("n")), Name: "n", Algorithm: "ed25519", Labels: []fsm.Label{shop}, Material: material(1)}, lockdown, label},
+	} {
+		l := afterBackup(t)
+		for _, c := range orders {
+			l.order(c)
+		}
+		if l.signs(1) || l.restored.signs(1) {
+			t.Errorf("%T first: it signs %t, and after the restore %t", orders[0], l.signs(1), l.restored.signs(1))
+		}
+	}
+	l := afterBackup(t)
+	for _, s := range []*stage{l.stage, l.restored} {
+		s.hire(fsm.RoleUser, "bob", "b1")
+		s.must(fsm.ChangeGroup{Name: "ext", Add: []fsm.Member{{Who: "administrator/alice"}}})
+		s.must(granting(allow("@ext", "verify", "docs")))
+	}
+	l.order(fsm.ChangeGroup{Name: "ext", Add: []fsm.Member{{Who: "bob"}}})
+	l.order(granting(forbid("@ext", "sign", "k")))
+	if l.restored.m.State().Access().Grant(forbid("bob", "sign", "k").ID()) == nil {
+		t.Error("bob is not denied")
+	}
+}
+
+func TestWhoStandsAbove(t *testing.T) {
+	for _, c := range []struct {
+		deny, grant fsm.Scope
+		yields      bool
+	}{{"shop", "*", true}, {"shop/a", "shop", true}, {"shop", "class:ca", true}, {"class:ca", "*", true}, {"shop", "shop", false}, {"shop", "shop/a", false}, {"class:ca", "shop", false}, {"*", "class:ca", false}} {
+		deny := fsm.Grant{Rule: forbid("bob", "destroy", c.deny)}
+		if deny.Yields(fsm.ActionDestroy.Deed(), &fsm.Grant{Rule: allow("bob", "destroy", c.grant)}) != c.yields {
+			t.Errorf("%+v", c)
+		}
+	}
+}

@@ -118,6 +118,7 @@ type Group struct {
 	Name     string   `cbor:"1,keyasint,omitempty"`
 	Members  []Member `cbor:"2,keyasint,omitempty"` // sorted
 	Revision uint64   `cbor:"3,keyasint,omitempty"`
+	Absent   []Who    `cbor:"4,keyasint,omitempty"` // joined it in a lost epoch, and not here: a restore gives them the group's later denies as their own
 }
 
 // Member of a group.
@@ -234,7 +235,9 @@ func (c ChangeGroup) changed(x *execution) (Group, error) {
 	case len(c.Add)+len(c.Remove) == 0 || len(c.Add) > MaxMembers:
 		return next, invalid("a change of a group names 1 to %d members", MaxMembers)
 	case was != nil:
-		next.Members = slices.Clone(was.Members)
+		if next.Members = slices.Clone(was.Members); x.alone {
+			next.Absent = was.Absent
+		}
 	case x.state.groups.Len() >= MaxGroups:
 		return next, refuse(CodeLimit, "there are %d groups, which is the limit", MaxGroups)
 	}
@@ -276,10 +279,31 @@ func (m Member) check(x *execution) error {
 	return who.known(x.state)
 }
 
+// gives reports whether being in the group is a right.
+func (c ChangeGroup) gives(s *State) bool {
+	return len(s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) && !g.Deny }))+len(s.Approvals().naming(c.Name)) > 0
+}
+
+// noteAbsent remembers the new members whom a restore leaves out.
+func (c ChangeGroup) noteAbsent(s *State) {
+	was := s.Access().Group(c.Name)
+	if was == nil || !c.gives(s) {
+		return
+	}
+	next := *was
+	next.Absent = slices.DeleteFunc(slices.Clone(was.Absent), func(w Who) bool { return slices.Contains(c.Remove, w) })
+	for _, m := range c.Add {
+		if m.Who.role() != RoleCustodian && !slices.Contains(next.Absent, m.Who) {
+			next.Absent = append(next.Absent, m.Who)
+		}
+	}
+	s.groups.Set(c.Name, &next)
+}
+
 // takes is what a restore repeats: removals, and of additions only the denials that came with them.
 func (c ChangeGroup) takes(s *State) (parts []Command) {
 	grants := s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
-	if slices.ContainsFunc(grants, func(g *Grant) bool { return !g.Deny }) || len(s.Approvals().naming(c.Name)) > 0 {
+	if c.gives(s) {
 		for _, g := range grants {
 			for _, m := range c.Add {
 				if own := (Grant{Rule: g.Rule}); g.Deny && m.Who.role() != RoleCustodian {

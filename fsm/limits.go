@@ -5,6 +5,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // Limits of what the state machine accepts. They bound memory, snapshots and every node's work per entry; raising one is
@@ -158,6 +160,11 @@ func validText(what, s string, limit int) error {
 	}
 	if !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
 		return invalid("%s has control characters or is not UTF-8", what)
+	}
+	for i := range s {
+		if warrant.LooksLikeToken(s[i:]) {
+			return invalid("%s has an API token in it, which everybody who reads the log could use: name it by its id", what)
+		}
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (s Selector) String() string {
 
 // Chooses never takes the cluster's own keys.
 func (s Selector) Chooses(k *Key) bool {
-	return !k.Name.Own() && (k.Class == s.Class || s.Owner != "" && WhoOf(k.Owner) == s.Owner || slices.Contains(k.Labels, s.Label) || s.Label.Name == UsersLabel && k.MayUse(s.Label.Value))
+	return !k.Name.Own() && (s.Class != "" && k.Class == s.Class || s.Owner != "" && WhoOf(k.Owner) == s.Owner || slices.Contains(k.Labels, s.Label) || s.Label.Name == UsersLabel && k.MayUse(s.Label.Value))
 }
 
 func (s Selector) concerns(_ *State, r *Resource) {
@@ -71,6 +71,36 @@ func (l *Lockdown) permit(p Permission, op Action, c Class, k *Key, reason strin
 type StartLockdown struct {
 	Selector `cbor:"1,keyasint,omitzero"`
 	Reason   string `cbor:"2,keyasint,omitempty"`
+
+	// The lifecycle log's copy names the keys that a label or an owner chose: in a backup they may have another. More: they are too many.
+	Keys []string `cbor:"3,keyasint,omitempty"`
+	More bool     `cbor:"4,keyasint,omitempty"`
+}
+
+// missed are the subjects that a restore holds, because the lockdown chose them and does not here.
+func (c StartLockdown) missed(s *State) (all []string) {
+	for _, name := range c.Keys {
+		if k := s.KeyRecord(KeyName(name)); k != nil && !k.Destroyed() && !c.Chooses(k) {
+			all = append(all, keySubject(k.Name))
+		}
+	}
+	if c.More || len(all) > 16 {
+		return []string{clusterSubject}
+	}
+	return all
+}
+
+// locksDown reports whether an update brings a key under a lockdown.
+func (c UpdateKey) locksDown(s *State) bool {
+	k := s.KeyRecord(c.Name)
+	if k == nil {
+		return false
+	}
+	next := Key{Name: k.Name, Labels: c.SetLabels}
+	if c.Owner != nil {
+		next.Owner = Actor(*c.Owner)
+	}
+	return slices.ContainsFunc(s.cluster.Lockdowns, func(l Lockdown) bool { return l.Class == "" && l.Chooses(&next) && !l.Chooses(k) })
 }
 
 func (c StartLockdown) apply(x *execution) error {
@@ -83,13 +113,18 @@ func (c StartLockdown) apply(x *execution) error {
 	if err := ValidReason(c.Reason); err != nil {
 		return err
 	}
-	keys := 0
-	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+	keys, room, logged := 0, maxRestriction*3/4, StartLockdown{Selector: c.Selector, Reason: c.Reason}
+	x.state.keys.Scan(func(name KeyName, k *Key) bool {
 		if c.Chooses(k) {
-			keys++
+			if keys, room = keys+1, room-len(name)-2; room > 0 {
+				logged.Keys = append(logged.Keys, string(name))
+			}
 		}
 		return true
 	})
+	if logged.More = room <= 0; c.Class == "" && !x.alone {
+		x.command = must(EncodeCommand(logged))
+	}
 	others := c.others(x.state)
 	switch {
 	case keys == 0 && !x.alone:

@@ -189,7 +189,7 @@ func (c UpdateKey) apply(x *execution) error {
 	if err := cmp.Or(x.demandAll(old.Class, c.plans()), x.demandIf(c.admits(&old), approveGrant), x.keepLockdowns(&old, &k)); err != nil {
 		return err
 	}
-	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" {
+	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" && !c.locksDown(x.state) {
 		x.gives()
 	} else if c.Version == 0 && (c.ActivateAt != nil || c.DeactivateAt != nil) { // the log names the version: a backup may have another primary one
 		c.Version = old.Primary
