@@ -253,7 +253,11 @@ func TestCustodiansStandIn(t *testing.T) {
 	}
 	b.expect(fsm.CodeConflict, destroyK)
 	nina := b.hire(fsm.RoleUser, "nina", "c1")
-	b.approved(fsm.ChangeGroup{Name: "officers", Add: []fsm.Member{nina.member()}}, custodian("ada"), custodian("cy"))
+	add, member := fsm.ChangeGroup{Name: "officers", Add: []fsm.Member{nina.member()}}, b.holder("a1")
+	for _, c := range []caller{custodian("ada"), custodian("cy")} {
+		b.approve(b.by(member, fsm.CodeNeedsApproval, add).Request, c)
+	}
+	b.by(member, fsm.CodeOK, add)
 	b.approved(destroyK, nina, b.otto)
 }
 
@@ -543,4 +547,21 @@ func TestAnExpiredTokenIsRenewedWithApproval(t *testing.T) {
 	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "grant", Quorum: 1}})
 	s.clock = s.recorded(id).Token.Expires.Add(time.Second)
 	s.by(s.holder("a1"), fsm.CodeNeedsApproval, fsm.RenewToken{ID: id})
+}
+
+// TestNoRuleEndsByABackDoor: a class that is deleted and made again, a class that decrypts under a lockdown, a requester with an approver's name.
+func TestNoRuleEndsByABackDoor(t *testing.T) {
+	b := newBoard(t)
+	class, _ := b.m.State().Classes().Get(fsm.ClassStandard)
+	class.Name, class.Approvals = "root", []fsm.Approval{{Operation: fsm.ApprovalUse, Quorum: 1, Groups: []string{"officers"}}}
+	b.must(fsm.CreateClass{Class: class})
+	b.approved(fsm.DeleteClass{Name: "root"}, b.olga, custodian("bo"))
+
+	class.Approvals, class.DecryptWhileSuspended = nil, true
+	b.must(fsm.CreateClass{Class: class})
+	b.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "lift", Quorum: 3}})
+	b.must(fsm.StartLockdown{Selector: fsm.Selector{Owner: "administrator/alice"}, Reason: "theft"})
+	b.approved(fsm.SetKeyClass{Name: "k", Class: "root"}, custodian("ada"), custodian("bo"), custodian("cy"))
+
+	b.by(b.hire(fsm.RoleAdministrator, "bo", "c1"), fsm.CodeConflict, fsm.RequireApproval{Rule: fsm.Approval{Operation: "lift"}})
 }

@@ -138,7 +138,12 @@ func (x *execution) request() (*ChangeRequest, error) {
 			continue
 		}
 		roster, convened := x.state.Roster()
-		if !convened || !x.deed.Has(Mends) || len(x.state.Approvals().living(rule, nil)) > int(rule.Quorum) {
+		self, _ := x.state.Approvals().recorded(x.entry.Actor, x.entry.Credential.Serial, x.entry.Credential.Key)
+		living := len(x.state.Approvals().living(rule, nil))
+		if slices.Contains(x.state.Approvals().members(rule, nil), self) { // and not by his name, which an administrator can choose
+			living--
+		}
+		if !convened || !x.deed.Has(Mends) || living >= int(rule.Quorum) {
 			return nil, refuse(CodeConflict, "%s needs %s, and only %d beside you can approve: have somebody else ask, or add an approver (conclave group add)", rule.Operation, rule.Quota(), n)
 		}
 		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that

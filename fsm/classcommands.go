@@ -158,6 +158,16 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 			return err
 		}
 	}
+	if is.DecryptWhileSuspended && !was.DecryptWhileSuspended && len(x.state.cluster.Lockdowns) > 0 {
+		for k := range keys {
+			if x.state.cluster.Lockdown(k) != nil {
+				if err := x.need("", x.state.Approvals().Rule(approveLift)); err != nil {
+					return err
+				}
+				break
+			}
+		}
+	}
 	const shown = 3
 	var breaks []ClassEffect
 	n := 0
@@ -237,6 +247,11 @@ func (c DeleteClass) apply(x *execution) error {
 	}
 	if err := x.demand(class.Name, x.deed.Action); err != nil {
 		return err
+	}
+	if len(class.Approvals) > 0 || class.MFA { // its name can be given to a class without them
+		if err := x.need("what class "+class.Name+" demands of people would end", append(slices.Clone(class.Approvals), x.state.Approvals().Rule(approveLower))...); err != nil {
+			return err
+		}
 	}
 	x.state.classes.Delete(c.Name)
 	x.emit(Event{Subject: classSubject(c.Name)})

@@ -313,6 +313,9 @@ func (c DenyForeign) apply(x *execution) error {
 	if by, _ := x.state.Certificate(x.entry.Credential); c.Undo && by.Token != nil { // see Admits
 		return refuse(CodeDenied, "an API token lets nobody in; call with a certificate")
 	}
+	if role := x.entry.Actor.Role(); c.Undo && (role == RoleUser || role == RoleAuditor || role == RoleForeign) {
+		return refuse(CodeDenied, "only an administrator lets somebody in again")
+	}
 	a, err := x.foreignNamed(c.Authority)
 	if err != nil {
 		return err

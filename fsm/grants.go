@@ -459,6 +459,9 @@ func (c ChangeGrants) apply(x *execution) error {
 			Rule: asked.Rule, Reach: asked.Reach, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
 			By: x.entry.Actor, With: x.entry.Credential.Serial, Index: x.index, At: x.state.now, Reason: c.Reason,
 		}
+		if x.alone { // a member's copy of his group's deny is as strong as that
+			g.By = cmp.Or(asked.By, g.By)
+		}
 		g.ReviewBy = g.At.Add(g.ReviewAfter)
 		x.state.grants.Set(g.ID(), &g)
 		g.changed(x, false, c.Reason)

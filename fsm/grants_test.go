@@ -328,9 +328,17 @@ func TestARestoreMissesNobody(t *testing.T) {
 		s.must(granting(allow("@ext", "verify", "docs")))
 	}
 	l.order(fsm.ChangeGroup{Name: "ext", Add: []fsm.Member{{Who: "bob"}}})
+	l.order(removing(allow("@ext", "verify", "docs")))
+	l.order(fsm.ChangeGroup{Name: "ext", Remove: []fsm.Who{"administrator/alice"}})
 	l.order(granting(forbid("@ext", "sign", "k")))
 	if l.restored.m.State().Access().Grant(forbid("bob", "sign", "k").ID()) == nil {
 		t.Error("bob is not denied")
+	}
+	r := l.restored
+	r.must(granting(allow("@ext", "verify", "docs")))
+	r.m.TakeAgain(r.index+1, fsm.Entry{Command: fsm.ChangeGroup{Name: "ext", Add: []fsm.Member{{Who: "eve"}}}, Actor: "spiffe://demo/user/officer", Time: r.clock}, r.clock)
+	if r.m.Publish(); r.m.State().Access().Grant(forbid("eve", "sign", "k").ID()).By != alice {
+		t.Error("an administrator's deny has become an officer's")
 	}
 }
 

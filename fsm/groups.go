@@ -211,7 +211,7 @@ func (c ChangeGroup) apply(x *execution) error {
 		return err
 	}
 	x.state.access = new(accessIndex)
-	if x.state.groups.Set(c.Name, &next); len(next.Members)+len(grants)+len(x.state.Approvals().naming(c.Name)) == 0 {
+	if x.state.groups.Set(c.Name, &next); len(next.Members)+len(next.Absent)+len(grants)+len(x.state.Approvals().naming(c.Name)) == 0 {
 		x.state.groups.Delete(c.Name)
 	}
 	for _, who := range c.Remove {
@@ -306,7 +306,7 @@ func (c ChangeGroup) takes(s *State) (parts []Command) {
 	if c.gives(s) {
 		for _, g := range grants {
 			for _, m := range c.Add {
-				if own := (Grant{Rule: g.Rule}); g.Deny && m.Who.role() != RoleCustodian {
+				if own := (Grant{Rule: g.Rule, By: g.By, Reach: g.Reach}); g.Deny && m.Who.role() != RoleCustodian {
 					own.Who = m.Who
 					parts = append(parts, ChangeGrants{Add: []Grant{own}, Reason: c.Reason})
 				}

@@ -120,6 +120,9 @@ func (c OpenSession) apply(x *execution) error {
 	if denied {
 		return refuse(CodeDenied, "%s was denied at index %d; ask an administrator", WhoOf(who.ID), d.Index)
 	}
+	if deny := c.stray(x.state); known && deny != nil {
+		return refuse(CodeDenied, "deny %s names your new address, and you are %s here: an administrator removes it, and gives it again for that name", deny.ID(), WhoOf(who.ID))
+	}
 	if had := x.state.CertificateRecord(c.Serial()); had != nil {
 		if had.Name != who.ID.Name() || !had.valid(x.state.now) {
 			return refuse(CodeExists, "this secret was used for another session: log in again")
@@ -155,6 +158,15 @@ func (c OpenSession) remember(x *execution, who person) {
 	}
 	x.state.people.Set(who.Subject, &who)
 	x.state.identities.Set(who.ID, &identity)
+}
+
+// stray finds a deny that was written for the name before anybody had logged in with it. It would miss somebody who is known by an older one.
+func (c OpenSession) stray(s *State) *Grant {
+	name := WhoOf(c.actor(s))
+	if s.Access().Identity(c.actor(s)) != nil {
+		return nil
+	}
+	return append(s.Access().naming(func(g *Grant) bool { return g.Deny && g.Who.includes(s, name, Credential{}) }), nil)[0]
 }
 
 // actor is the identity that has the name, if no other person had it before.

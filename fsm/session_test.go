@@ -199,3 +199,17 @@ func TestDenialsOutlastTheirProvidersRemoval(t *testing.T) {
 	}
 	s.expect(fsm.CodeDenied, s.opening("1", "kim", "a"))
 }
+
+func TestADenyOfANewAddressIsNotMissed(t *testing.T) {
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	s.login(s.opening("1", "old@x", "a"))
+	s.must(fsm.ChangeGroup{Name: "banned", Add: []fsm.Member{{Who: "sso/newer@x"}}})
+	s.must(granting(forbid("sso/new@x", "sign", "*"), forbid("@banned", "sign", "*")))
+	s.expect(fsm.CodeDenied, s.opening("1", "new@x", "b"))
+	s.expect(fsm.CodeDenied, s.opening("1", "newer@x", "b"))
+	s.must(s.opening("2", "new@x", "b")) // it names her
+
+	s.must(fsm.DenyForeign{Authority: "sso", Identity: "old@x"})
+	s.by(s.hire(fsm.RoleUser, "officer", "b1"), fsm.CodeDenied, fsm.DenyForeign{Authority: "sso", Identity: "old@x", Undo: true})
+}

@@ -180,6 +180,10 @@ func (k *Keeper) Grants(ctx context.Context, c policy.Principal, f Filter, after
 		if len(page) == size {
 			return page, page[size-1].ID(), s.Applied(), nil
 		}
+		if g.Deny && !oversees(s, c, within(g.Scope)) { // whom it names does not hear whether there is such a key
+			page = append(page, Listed{Grant: g})
+			continue
+		}
 		page = append(page, living.listed(g))
 	}
 	return page, "", s.Applied(), nil

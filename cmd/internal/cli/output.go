@@ -416,7 +416,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
 		return cmd.CommandPath() + " --help"
 	}
-	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
+	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
 		return ""
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
