@@ -41,8 +41,21 @@ func serve(t *testing.T, home *transporttest.Cluster, a answer) *node {
 	return serveAs(home, listen(t, "127.0.0.1:0"), home.Node("n1").Certificate, a)
 }
 
+// gated accepts nobody before it is opened: a client that waits already would meet the node without its answer.
+type gated struct {
+	net.Listener
+	open chan struct{}
+}
+
+func (g gated) Accept() (net.Conn, error) {
+	<-g.open
+	return g.Listener.Accept()
+}
+
 func serveAs(home *transporttest.Cluster, l net.Listener, certificate tls.Certificate, a answer) *node {
-	n := &node{Server: home.ServeAs("n1", l, certificate), answer: a}
+	gate := gated{l, make(chan struct{})}
+	defer close(gate.open)
+	n := &node{Server: home.ServeAs("n1", gate, certificate), answer: a}
 	n.Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 		n.mu.Lock()
 		n.got = append(n.got, req.(proto.Message))
