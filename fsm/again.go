@@ -186,6 +186,15 @@ func takes(s *State, c Command) ([]Command, string) {
 		case narrows(c.Class.normal(), was):
 			return []Command{UpdateClass{Class: c.Class}}, classSubject(was.Name)
 		}
+	default:
+		return takesAccess(s, c)
+	}
+	return nil, ""
+}
+
+// takesAccess is takes for the commands that are about people.
+func takesAccess(s *State, c Command) ([]Command, string) {
+	switch c := c.(type) {
 	case TrustAuthority:
 		if was := s.Foreign().Authority(c.Authority.Name); was != nil && !was.sameRule(c.Authority) {
 			return []Command{c}, foreignSubject(was.Name)

@@ -1,18 +1,14 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"crypto"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -26,12 +22,10 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/manual"
-	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
@@ -399,122 +393,4 @@ func unknown(root *cobra.Command, word string) error {
 		meant = []string{root.Name() + " --help"}
 	}
 	return badArgument(fmt.Sprintf("unknown command %q", word), strings.Join(meant, ", "))
-}
-
-const (
-	// maxMessage is what the cluster accepts in one call: the HSM sees the whole message.
-	maxMessage = 1 << 20
-	// maxCiphertext adds room for what a ciphertext carries: key id, version, nonce, tag.
-	maxCiphertext = maxMessage + 4096
-	// standard input and output by the name that users know.
-	standardStream = "-"
-)
-
-// readInput reads a file or stdin, at most limit bytes; instead says what to do with more.
-func (e *Env) readInput(path string, limit int, instead string) ([]byte, error) {
-	data, err := terminal.Await(e.ctx, func() ([]byte, error) {
-		in := e.deps.Stdin
-		if path != standardStream {
-			f, err := os.Open(path)
-			if err != nil {
-				return nil, badArgument(err.Error(), "")
-			}
-			defer f.Close()
-			in = f
-		}
-		return io.ReadAll(io.LimitReader(in, int64(limit)+1))
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading the input: %w", err)
-	}
-	if len(data) > limit {
-		clear(data)
-		return nil, badArgument(fmt.Sprintf("the input is larger than the limit of %d bytes", limit), instead)
-	}
-	return data, nil
-}
-
-// writeOutput writes data to a file or stdout.
-func (e *Env) writeOutput(path string, data []byte) error {
-	return e.stream(path, func(w io.Writer) error {
-		_, err := w.Write(data)
-		return err
-	})
-}
-
-// stream writes to stdout, a device or a pipe, or to a file that is replaced in one step and that only its owner may read: half a
-// plaintext, or one that others can read, must never be there.
-func (e *Env) stream(path string, write func(io.Writer) error) error {
-	write = textOnTerminals(write)
-	if path == standardStream {
-		return write(e.deps.Stdout)
-	}
-	if holdsSecret(path) {
-		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten", "another --out, or remove the file")
-	}
-	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
-}
-
-// holdsSecret reports whether a file begins like one that nobody can make again.
-func holdsSecret(path string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return false
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, 64))
-	defer clear(head)
-	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
-	return backup || warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
-		return bytes.Contains(head, []byte(mark))
-	})
-}
-
-// sameFile reports whether two paths lead to one file, which need not be there yet.
-func sameFile(a, b string) bool {
-	one, errOne := os.Stat(a)
-	two, errTwo := os.Stat(b)
-	if errOne == nil || errTwo == nil {
-		return errOne == errTwo && os.SameFile(one, two)
-	}
-	return a == b || filepath.Base(a) == filepath.Base(b) && sameFile(filepath.Dir(a), filepath.Dir(b))
-}
-
-// Create is stream for what must not take another file's place.
-func (e *Env) Create(path string, write func(io.Writer) error) error {
-	if path == standardStream {
-		return write(e.deps.Stdout)
-	}
-	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.CreateBy(path, write) }))
-}
-
-// createFile writes a file that must not exist yet: a private key or token is never overwritten.
-func createFile(ctx context.Context, path string, data []byte, mode fs.FileMode) error {
-	return notWritten(path, terminal.Write(ctx, path, func() error { return wholefile.Create(path, data, mode) }))
-}
-
-// notWritten says what to do where a file cannot be.
-func notWritten(path string, err error) error {
-	switch {
-	case errors.Is(err, fs.ErrExist):
-		return badArgument(path+" exists already and is not overwritten", "another --out, or move the file away")
-	case errors.Is(err, wholefile.ErrDirectory):
-		return badArgument(path+" is a directory, and a file is to be written", "--out "+filepath.Join(path, "FILE"))
-	}
-	return err
-}
-
-// decodeBase64 reads an argument in the form in which the program prints bytes.
-func decodeBase64(flag, text string) ([]byte, error) {
-	data, err := base64.StdEncoding.Strict().DecodeString(text)
-	if err != nil {
-		return nil, badArgument(fmt.Sprintf("--%s is not standard padded base64: %v", flag, err), "")
-	}
-	if len(data) == 0 {
-		return nil, badArgument(fmt.Sprintf("--%s is empty", flag), "")
-	}
-	return data, nil
 }

@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// RotateKey adds Version, which must be the number after the last one, and makes it primary, at once or on a date.
+type RotateKey struct {
+	Name       KeyName  `cbor:"1,keyasint,omitempty"`
+	ID         KeyID    `cbor:"2,keyasint,omitempty"`
+	Version    Version  `cbor:"3,keyasint,omitempty"`
+	Material   Material `cbor:"4,keyasint,omitzero"`
+	ActivateAt Time     `cbor:"5,keyasint,omitempty"` // zero: at once
+	Suspended  bool     `cbor:"6,keyasint,omitempty"` // also a suspended key, which is used again with the new version
+}
+
+func (c RotateKey) key() KeyName { return c.Name }
+func (c RotateKey) dated() bool  { return !c.ActivateAt.IsZero() }
+
+// concerns: a new version puts a suspended key into use again, also after the old one was reported stolen.
+func (c RotateKey) concerns(_ *State, r *Resource) {
+	if k := r.Key; k != nil && !k.Destroyed() && k.PrimaryVersion().stillSuspended().Suspension != nil && (c.Suspended || k.suspension().Index == 0) {
+		r.Also = []Action{ActionResume}
+	}
+}
+
+// apply adds a version and makes it primary. The older ones keep their states, and can be used by naming them.
+func (c RotateKey) apply(x *execution) error { return c.add(x, false) }
+
+func (c RotateKey) add(x *execution, public bool) error {
+	k, err := x.findKey(c.Name)
+	if err != nil {
+		return err
+	}
+	if k.ID != c.ID {
+		return refuse(CodeNotFound, "key %s has another id than %s", k.Name, clip(string(c.ID)))
+	}
+	switch {
+	case k.PublicOnly && !public:
+		return refuse(CodeInvalid, "of key %s only the public half is here, so its holder rotates it: store their next public key (key rotate --public-file)", k.Name)
+	case !k.PublicOnly && public:
+		return refuse(CodeInvalid, "key %s is the cluster's own, and no public key of somebody else can follow: import it under a name of its own (key import --public-file)", k.Name)
+	}
+	switch p := k.PrimaryVersion(); p.State {
+	case StatePreActive, StateActive, StateSuspended, StateDeactivated, StateCompromised:
+	default:
+		return refuse(CodeState, "key %s is %s and cannot be rotated: %s", k.Name, p.State, remedy(p.State))
+	}
+	if by := k.suspension(); by.Index != 0 && !c.Suspended { // perhaps a moment ago: an HSM takes its time for a new version
+		return refuse(CodeState, "key %s is suspended (%s), and a new version would put it into use again: ask who suspended it. If that is what you want, say so (conclave key rotate --suspended)", k.Name, clip(by.Reason))
+	}
+	if last := k.Versions[len(k.Versions)-1].Version; c.Version != last+1 {
+		return refuse(CodeVersionConflict, "key %s has version %d, so the next is %d and not %d: read it again", k.Name, last, last+1, c.Version)
+	}
+	if len(k.Versions) >= MaxVersions {
+		return refuse(CodeLimit, "key %s has %d versions, which is the limit: create another key", k.Name, MaxVersions)
+	}
+	if err := x.demandAll(k.Class, append(x.state.Concerned(c).Also, x.deed.Action)); err != nil {
+		return err
+	}
+	if !c.ActivateAt.IsZero() {
+		if err := x.checkAhead("the activation", c.ActivateAt); err != nil {
+			return err
+		}
+		if err := ordered(&Dates{ActivateAt: c.ActivateAt, DeactivateAt: k.end()}); err != nil {
+			return err
+		}
+	}
+	if err := k.checkRotation(x, c.Material); err != nil {
+		return err
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	k.addVersion(x, c.Material, c.ActivateAt, x.deed.Action, "")
+	return nil
+}
+
+// checkRotation checks a further version's material. Exportability is decided when a key is made, and lost for good: no rotation brings it. Whoever
+// made the material read an older state, so it is made again.
+func (k Key) checkRotation(x *execution, m Material) error {
+	if k.PublicOnly {
+		if i := slices.IndexFunc(k.Versions, func(v KeyVersion) bool { return bytes.Equal(v.PublicKey, m.PublicKey) }); i >= 0 {
+			return refuse(CodeExists, "version %d of key %s is this same key, and it is %s: store another one", k.Versions[i].Version, k.Name, k.Versions[i].State)
+		}
+		if err := x.untainted(m); err != nil {
+			return err
+		}
+	}
+	if err := m.check(x, k.Algorithm, k.Class, k.PublicOnly); err != nil {
+		return err
+	}
+	if err := x.usableEverywhere(k.Algorithm, k.Class); err != nil {
+		return err
+	}
+	if m.Exportable && !k.Exports(x.state.Classes().Record(k.Class)) {
+		return refuse(CodeVersionConflict, "key %s is not exportable, and the material is: read it again", k.Name)
+	}
+	return nil
+}
+
+// addVersion stores k with one more version, created by this entry, and activated by it unless a date for that is given. A version that
+// is not active yet becomes primary when it is; the first one is from the beginning, because a key has one.
+func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action, detail string) {
+	v := KeyVersion{
+		Version: Version(len(k.Versions) + 1), State: StateActive,
+		CreatedAt: x.state.now, ActivatedAt: x.state.now, ChangedAt: x.state.now, ChangedIndex: x.index,
+		Generation: m.Generation, Exportable: m.Exportable, MadeInSoftware: !m.HardwareSafe && !k.PublicOnly, Imported: k.PublicOnly, PublicKey: m.PublicKey, Blob: m.Blob, MAC: m.MAC,
+	}
+	if len(m.PublicKey) > 0 { // the log says whom the cluster believes since when, and nodes that were told of different keys have different logs
+		detail = strings.TrimSpace(fmt.Sprintf("%s public_key=sha256:%x", detail, sha256.Sum256(m.PublicKey)))
+	}
+	if end := k.end(); !end.IsZero() { // the key's end is not put off by a new version
+		v.Dates = &Dates{DeactivateAt: end}
+		detail = strings.TrimSpace(detail + " deactivate_at=" + stamp(end))
+	}
+	waits := !activateAt.IsZero()
+	if waits {
+		v.State, v.ActivatedAt = StatePreActive, 0
+		v.Dates = v.Dates.with(func(d *Dates) { d.ActivateAt = activateAt })
+		detail = strings.TrimSpace(detail + " activate_at=" + stamp(activateAt))
+	}
+	if !waits || k.Primary == 0 {
+		k.Primary = v.Version
+	}
+	k.Versions, k.Revision = append(slices.Clip(k.Versions), v), x.index
+	x.state.setKey(k)
+	x.result.KeyID, x.result.Version = k.ID, v.Version
+
+	e := Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version}
+	e.Action, e.To, e.Detail = action, StatePreActive.String(), detail
+	x.emit(e)
+	if waits {
+		return
+	}
+	e.Action, e.From, e.To, e.Detail = ActionActivate, StatePreActive.String(), StateActive.String(), ""
+	x.emit(e)
+}
+
+// end is the date on which the primary version, while it has not ended, is to be deactivated; zero: none was planned.
+func (k *Key) end() Time {
+	if p := k.PrimaryVersion(); p.Dates != nil && (p.State == StatePreActive || p.State == StateActive || p.State == StateSuspended) {
+		return p.Dates.DeactivateAt
+	}
+	return 0
+}
