@@ -302,6 +302,7 @@ func (x *execution) demand(class string, a Action) error {
 	return x.need("", x.state.Approvals().For(a.Deed(), &c)...)
 }
 
+// demandAll is demand for each action that a command amounts to.
 func (x *execution) demandAll(class string, all []Action) (err error) {
 	for _, a := range all {
 		err = cmp.Or(err, x.demand(class, a))

@@ -279,7 +279,7 @@ func (m Member) check(x *execution) error {
 	return who.known(x.state)
 }
 
-// gives reports whether being in the group is a right.
+// gives reports whether members of the group get a right or approve something.
 func (c ChangeGroup) gives(s *State) bool {
 	return len(s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) && !g.Deny }))+len(s.Approvals().naming(c.Name)) > 0
 }

@@ -66,12 +66,12 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 		}
 		on = now.Concerned(cmd)
 	}
-	stranger := policy.Authorize(now, c, fsm.ReadUses, fsm.Resource{})
+	refusal := policy.Authorize(now, c, fsm.ReadUses, fsm.Resource{})
 	sees := func(on fsm.Resource) bool {
-		return stranger == nil || policy.Authorize(now, c, fsm.ReadGrants, fsm.Resource{Name: on.Name, Key: on.Key, Scopes: on.Scopes}) == nil
+		return refusal == nil || policy.Authorize(now, c, fsm.ReadGrants, fsm.Resource{Name: on.Name, Key: on.Key, Scopes: on.Scopes}) == nil
 	}
 	if !sees(on) || f.Key != "" && !sees(now.OfKey(f.Key)) {
-		return out, stranger
+		return out, refusal
 	}
 	var then *fsm.State
 	if cmd != nil {

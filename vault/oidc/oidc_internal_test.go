@@ -68,7 +68,7 @@ var byMail = &fsm.Provider{
 func said(t testing.TB, more string) (c claims) {
 	for _, text := range []string{`{"sub":"1","iat":1010,"email":"Kim@example.com","email_verified":true,"hd":"example.com","realm":{"roles":["web","a b","pay","web",7]}}`, more} {
 		if err := json.Unmarshal([]byte(text), &c); err != nil {
-			t.Skip()
+			t.Fatal(err)
 		}
 	}
 	return c
@@ -99,6 +99,9 @@ func TestClaims(t *testing.T) {
 func FuzzClaims(f *testing.F) {
 	f.Add(`{"realm":[{"roles":1}],"auth_time":1e300,"amr":"mfa"}`)
 	f.Fuzz(func(t *testing.T, more string) {
+		if json.Unmarshal([]byte(more), new(claims)) != nil { // go-oidc refuses it before
+			return
+		}
 		open, err := said(t, more).session(byMail)
 		if err == nil && (open.Subject == "" || open.Name == "" || slices.ContainsFunc(open.Session.Groups, func(g string) bool { return !fsm.IsForeignName(g) })) {
 			t.Errorf("%+v", open)

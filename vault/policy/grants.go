@@ -182,12 +182,10 @@ func (q Question) misses(g *fsm.Grant) string {
 			return "it is outside the hours"
 		}
 	}
-	whatever := fsm.ReadKey // the context is: who may use a key in one may see it,
-	if g.Deny {
-		whatever = fsm.OpExport // and who may not use it in one may not take it away
-	}
+	// Who may use a key in some context may see it. Who is denied a use in some context may not export it.
+	anyContext := !g.Deny && q.Deed.Action == fsm.ReadKey || g.Deny && q.Deed.Action == fsm.OpExport
 	for _, pair := range g.Context {
-		if value, given := q.On.Context[pair.Name]; (!given || value != pair.Value) && q.Deed.Action != whatever {
+		if value, given := q.On.Context[pair.Name]; (!given || value != pair.Value) && !anyContext {
 			return MissesContext
 		}
 	}
