@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -86,7 +87,7 @@ func (c Ceremony) note(x *execution, who string, a Action, detail string, to Pha
 	if len(c.Steps) < maxSteps {
 		c.Steps = append(slices.Clip(c.Steps), CeremonyStep{At: x.state.now, Index: x.index, Who: who, Action: a.Verb(), Detail: detail})
 	}
-	e := Event{Action: a, Subject: ceremonySubject(c.ID), SubjectID: string(c.ID), Reason: c.Reason, Detail: detail}
+	e := Event{Action: a, Subject: ceremonySubject(c.ID), SubjectID: string(c.ID), Reason: cmp.Or(c.Reason, c.Motive), Detail: detail}
 	if c.Phase != to {
 		e.From, e.To = string(c.Phase), string(to)
 	}
@@ -140,6 +141,14 @@ func (x *execution) inPhase(id CeremonyID, purpose Purpose, phase Phase) (Ceremo
 	}
 }
 
+// dealing is the purpose of a ceremony that deals shares. Of any other it is the genesis, so that inPhase finds none.
+func (cs Ceremonies) dealing(id CeremonyID) Purpose {
+	if c, _ := cs.Get(id); c.Purpose.Deals() {
+		return c.Purpose
+	}
+	return PurposeGenesis
+}
+
 // AbortCeremony ends an open ceremony.
 type AbortCeremony struct {
 	Ceremony CeremonyID `cbor:"1,keyasint,omitempty"`
@@ -165,7 +174,7 @@ func (c AbortCeremony) apply(x *execution) error {
 		return refuse(CodeNotFound, "no ceremony %q", clip(string(c.Ceremony)))
 	case !named.open():
 		return refuse(CodeCeremony, "ceremony %s is %s already", named.ID, named.Phase)
-	case named.Purpose.Custodial() && named.StartedBy != x.entry.Actor:
+	case named.Purpose.Custodial() && named.StartedBy != x.entry.Actor && x.entry.Actor != ActorOf(x.state.cluster.ID, RoleNode, string(named.Dealer)):
 		// One who could end those of others could keep all of them from deciding anything.
 		return refuse(CodeDenied, "%s began ceremony %s, and nobody else ends it; its time is over at %s; whoever is against it does not sign", named.StartedBy.Name(), named.ID, named.ExpiresAt)
 	}

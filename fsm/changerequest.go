@@ -167,6 +167,11 @@ func (x *execution) basis(needs []Approval) [32]byte {
 	if on := x.state.Concerned(x.entry.Command); on.Key != nil {
 		k := *on.Key
 		k.Revision, k.Barrier = 0, Barrier{} // they move when a change comes into force
+		k.Versions = slices.Clone(k.Versions)
+		for i := range k.Versions { // and these when the master is rotated
+			v := &k.Versions[i]
+			v.Generation, v.Blob, v.MAC, v.Tainted = 0, nil, nil, nil
+		}
 		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !l.Chooses(on.Key) }))
 	}
 	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {

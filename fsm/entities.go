@@ -90,6 +90,11 @@ type Node struct {
 	RemovedAt    uint64 `cbor:"14,keyasint,omitempty"` // index of the order to remove it, which its barrier ends; 0 if there is none
 	With         string `cbor:"16,keyasint,omitempty"` // serial of the certificate with which its join token was made; empty: it founded the cluster
 	Witness      bool   `cbor:"15,keyasint,omitempty"` // it votes and keeps the log, and never gets a share or uses a key: it is drained from its admission on
+
+	Generation uint32   `cbor:"30,keyasint,omitempty"` // of the master that it opened last
+	OpenedAt   uint64   `cbor:"31,keyasint,omitempty"` // index of that report: UnsealedAt, or later if the same process got a new master
+	LastDrain  uint64   `cbor:"32,keyasint,omitempty"` // index of the last order to drain, also when it was lifted
+	Restart    *Restart `cbor:"33,keyasint,omitempty"` // nil: it never got a restart key back
 }
 
 // Device is what a node's HSM says of itself.
@@ -221,6 +226,10 @@ type Roster struct {
 	Nodes      []RosterNode      `cbor:"5,keyasint,omitempty"`
 	Previous   [32]byte          `cbor:"6,keyasint,omitzero"` // hash of the version before; zero for the genesis roster
 	Signatures []RosterSignature `cbor:"7,keyasint,omitempty"`
+	// Dealing is the ceremony that dealt the shares, and Generation that of their master. Both are zero while the shares are those of the genesis.
+	Dealing    CeremonyID    `cbor:"8,keyasint,omitempty"`
+	Generation uint32        `cbor:"9,keyasint,omitempty"`
+	Restart    time.Duration `cbor:"10,keyasint,omitempty"` // see RestartWithin
 }
 
 // RosterNode pins a node's keys: shares are encrypted to the one, and the other signs who belongs to the cluster.
@@ -254,7 +263,9 @@ const (
 	PurposeUnseal  Purpose = "unseal"
 	PurposeRoster  Purpose = "roster" // a new roster version with the same custodians and other nodes
 
-	PurposeAppointment Purpose = "appointment" // a new administrator
+	PurposeAppointment Purpose = "appointment"       // a new administrator
+	PurposeCustodians  Purpose = "change-custodians" // new shares of the same master
+	PurposeRotation    Purpose = "rotate-master"     // shares of a new master
 )
 
 // Phase of a ceremony.
@@ -265,7 +276,7 @@ const (
 	PhaseReveal      Phase = "reveal"      // genesis: entropy goes, sealed, to the dealing node
 	PhaseDeal        Phase = "deal"        // genesis: the dealing node deals
 	PhaseAcknowledge Phase = "acknowledge" // genesis: custodians verify and acknowledge their shares
-	PhaseShares      Phase = "shares"      // unseal: shares come in
+	PhaseShares      Phase = "shares"      // unseal, and before new shares are dealt: shares come in
 	PhaseSign        Phase = "sign"        // roster: signatures come in
 	PhaseDone        Phase = "done"
 	PhaseAborted     Phase = "aborted"
@@ -299,6 +310,7 @@ type Ceremony struct {
 	Unsealed []NodeID       `cbor:"19,keyasint,omitempty"` // nodes that reported an unseal in this ceremony, in order
 
 	Appointment *Appointment `cbor:"20,keyasint,omitempty"`
+	Motive      string       `cbor:"21,keyasint,omitempty"` // why new shares are dealt
 }
 
 // CeremonyStep is one line of a ceremony's minutes.
@@ -327,6 +339,7 @@ type Deal struct {
 	Check       [][]byte      `cbor:"4,keyasint,omitempty"` // check values of the derived keys: wrap, wrap-export, bind
 	Transcript  [32]byte      `cbor:"5,keyasint,omitzero"`  // hash that every custodian recomputes
 	Backup      []byte        `cbor:"6,keyasint,omitempty"` // public half of the backup key, an uncompressed P-384 point
+	Former      []byte        `cbor:"7,keyasint,omitempty"` // of a new master, until it is in force: see Rotation
 }
 
 // SealedShare is a share encrypted to its custodian's age recipient.
@@ -354,6 +367,8 @@ type Master struct {
 	Since       Time       `cbor:"5,keyasint,omitempty"`
 	Ceremony    CeremonyID `cbor:"6,keyasint,omitempty"`
 	Backup      []byte     `cbor:"7,keyasint,omitempty"` // what backups are encrypted to; only a threshold of custodians has the other half
+	Rotation    *Rotation  `cbor:"8,keyasint,omitempty"` // nil: it is the first
+	Drills      []Drill    `cbor:"9,keyasint,omitempty"` // since the shares were dealt
 }
 
 // KeyState per version, NIST SP 800-57 Part 1 Rev. 5 §7.

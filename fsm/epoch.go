@@ -126,7 +126,7 @@ func (c BeginEpoch) checkRoster(x *execution, current Roster) error {
 	if err := verifyLink(c.Roster, current, false, int(current.Threshold)); err != nil {
 		return refuse(CodeDenied, "the next roster: %v", err)
 	}
-	if !slices.EqualFunc(c.Roster.Custodians, current.Custodians, sameCustodian) || c.Roster.Threshold != current.Threshold || len(c.Roster.Nodes) != 1 {
+	if !c.Roster.sameShares(current) || c.Roster.Restart != current.Restart || len(c.Roster.Nodes) != 1 {
 		return invalid("an epoch begins with the same custodians and one node: others join it")
 	}
 	if len(x.state.rosters) >= MaxRosters {
@@ -189,7 +189,7 @@ func (c BeginEpoch) keepOneNode(x *execution) {
 	for _, n := range x.state.nodes.Values() {
 		if c.Newcomer == nil && n.ID == stays.ID {
 			kept := *n
-			kept.UnsealedBoot, kept.UnsealedAt, kept.DrainedAt, kept.Witness = "", 0, 0, false // who is left serves
+			kept.UnsealedBoot, kept.UnsealedAt, kept.Generation, kept.DrainedAt, kept.Witness = "", 0, 0, 0, false // who is left serves
 			x.state.nodes.Set(kept.ID, &kept)
 		}
 	}
@@ -200,6 +200,7 @@ func (c BeginEpoch) keepOneNode(x *execution) {
 			former[len(former)-1].Addr = n.ClusterAddr
 			x.emit(Event{Action: "node.removed", Subject: nodeSubject(n.ID), Reason: c.Reason})
 			x.settleDestructions(n.ID)
+			x.settleRotation(n.ID)
 		}
 	}
 	x.state.drained = 0

@@ -103,7 +103,7 @@ func (x *execution) admissibleCredential() error {
 	if x.entry.Credential == (Credential{}) {
 		return nil
 	}
-	if _, custodian := x.state.Custodian(x.entry.Credential.Key); custodian && x.entry.Credential.Serial == "" {
+	if _, custodian := x.state.Custodian(x.entry.Credential.Key); x.entry.Credential.Serial == "" && (custodian || x.state.Ceremonies().Candidate(x.entry.Actor, x.entry.Credential.Key)) {
 		return nil
 	}
 	c, known := x.state.Certificate(x.entry.Credential)

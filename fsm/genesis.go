@@ -49,7 +49,7 @@ func (c StartGenesis) apply(x *execution) error {
 
 func (c StartGenesis) check(x *execution) error {
 	if x.state.master != nil {
-		return refuse(CodeExists, "there is a master key already (generation %d), and it is made only once", x.state.master.Generation)
+		return refuse(CodeExists, "there is a master key already (generation %d); custodians make another with: conclave ceremony rotate-master", x.state.master.Generation)
 	}
 	if err := c.Roster.checkFirst(x); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (r Roster) checkFirst(x *execution) error {
 		return err
 	}
 	switch {
-	case r.Version != 1 || r.Previous != [32]byte{} || len(r.Signatures) > 0:
+	case r.Version != 1 || r.Previous != [32]byte{} || len(r.Signatures) > 0 || r.Dealing != "" || r.Generation != 0:
 		return invalid("the genesis roster is version 1, follows none and carries no signatures yet")
 	case r.ClusterID != x.state.cluster.ID:
 		return invalid("the roster is of cluster %q, not %s", clip(r.ClusterID), x.state.cluster.ID)
@@ -94,14 +94,14 @@ type CommitEntropy struct {
 	Custodian       CustodianName `cbor:"2,keyasint,omitempty"`
 	Commitment      []byte        `cbor:"3,keyasint,omitempty"`
 	Signature       []byte        `cbor:"4,keyasint,omitempty"` // over CommitmentMessage(ceremony, nonce, custodian, commitment)
-	RosterSignature []byte        `cbor:"5,keyasint,omitempty"` // over RosterMessage(roster hash)
+	RosterSignature []byte        `cbor:"5,keyasint,omitempty"` // over RosterMessage(roster hash); of a genesis only
 }
 
-func (CommitEntropy) purpose(*State) Purpose { return PurposeGenesis }
+func (c CommitEntropy) purpose(s *State) Purpose { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply takes a custodian's commitment and its signature over the roster. The phase ends with the last one.
 func (c CommitEntropy) apply(x *execution) error {
-	open, err := x.inPhase(c.Ceremony, PurposeGenesis, PhaseCommit)
+	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseCommit)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c CommitEntropy) apply(x *execution) error {
 	if err := checkSignature(open.Roster, c.Custodian, message, c.Signature); err != nil {
 		return err
 	}
-	if err := checkSignature(open.Roster, c.Custodian, RosterMessage(RosterHash(open.Roster)), c.RosterSignature); err != nil {
+	if err := checkSignature(open.Roster, c.Custodian, RosterMessage(RosterHash(open.Roster)), c.RosterSignature); err != nil && open.Purpose == PurposeGenesis {
 		return err
 	}
 	if i := open.commitmentOf(c.Custodian); i >= 0 {
@@ -135,7 +135,9 @@ func (open Ceremony) addCommitment(x *execution, c CommitEntropy) {
 	open.Commitments = append(slices.Clip(open.Commitments), EntropyCommitment{
 		Custodian: c.Custodian, Commitment: c.Commitment, Signature: c.Signature,
 	})
-	open.Roster.Signatures = append(slices.Clip(open.Roster.Signatures), RosterSignature{Custodian: c.Custodian, Signature: c.RosterSignature})
+	if open.Purpose == PurposeGenesis { // any later roster is signed by the custodians before it
+		open.Roster.Signatures = append(slices.Clip(open.Roster.Signatures), RosterSignature{Custodian: c.Custodian, Signature: c.RosterSignature})
+	}
 	next := PhaseCommit
 	if len(open.Commitments) == len(open.Roster.Custodians) {
 		next = PhaseReveal
@@ -155,12 +157,12 @@ type RecordReveal struct {
 }
 
 func (c RecordReveal) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
-func (RecordReveal) purpose(*State) Purpose          { return PurposeGenesis }
+func (c RecordReveal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply is the dealing node's word; a value that does not match its commitment ends the ceremony, because what was
 // dealt then could be steered.
 func (c RecordReveal) apply(x *execution) error {
-	open, err := x.inPhase(c.Ceremony, PurposeGenesis, PhaseReveal)
+	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseReveal)
 	if err != nil {
 		return err
 	}
@@ -210,17 +212,20 @@ type PublishDeal struct {
 }
 
 func (c PublishDeal) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
-func (PublishDeal) purpose(*State) Purpose          { return PurposeGenesis }
+func (c PublishDeal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 func (c PublishDeal) apply(x *execution) error {
-	open, err := x.inPhase(c.Ceremony, PurposeGenesis, PhaseDeal)
+	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseDeal)
 	if err != nil {
 		return err
 	}
 	if err := checkDealer(open, c.Boot); err != nil {
 		return err
 	}
-	if err := validDeal(c.Deal, open.Roster, x.state.cluster.MasterGeneration+1); err != nil {
+	if err := validDeal(c.Deal, open.Roster, max(open.Roster.Generation, 1)); err != nil {
+		return err
+	}
+	if err := c.Deal.continues(x.state.master, open.Purpose); err != nil {
 		return err
 	}
 	open.Deal = &c.Deal
@@ -281,11 +286,11 @@ type AcknowledgeShare struct {
 	Signature []byte        `cbor:"3,keyasint,omitempty"` // over AcknowledgementMessage(ceremony, custodian, transcript)
 }
 
-func (AcknowledgeShare) purpose(*State) Purpose { return PurposeGenesis }
+func (c AcknowledgeShare) purpose(s *State) Purpose { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply: the last one puts the roster and the master in force.
 func (c AcknowledgeShare) apply(x *execution) error {
-	open, err := x.inPhase(c.Ceremony, PurposeGenesis, PhaseAcknowledge)
+	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseAcknowledge)
 	if err != nil {
 		return err
 	}
@@ -302,21 +307,7 @@ func (c AcknowledgeShare) apply(x *execution) error {
 	open.Commitments[i].Acknowledged = true
 	open = open.note(x, string(c.Custodian), x.deed.Action, "custodian="+string(c.Custodian), PhaseAcknowledge)
 	if !slices.ContainsFunc(open.Commitments, func(e EntropyCommitment) bool { return !e.Acknowledged }) {
-		open.finishGenesis(x)
+		open.putInForce(x)
 	}
 	return nil
-}
-
-func (c Ceremony) finishGenesis(x *execution) {
-	c.note(x, "", endCeremony, "", PhaseDone)
-	c.Roster.activate(x)
-	x.state.master = &Master{
-		Generation: c.Deal.Generation, Threshold: c.Roster.Threshold, Commitments: c.Deal.Commitments, Check: c.Deal.Check,
-		Since: x.state.now, Ceremony: c.ID, Backup: c.Deal.Backup,
-	}
-	x.state.cluster.MasterGeneration = c.Deal.Generation
-	x.emit(Event{
-		Action: "master.activate", Subject: clusterSubject, SubjectID: string(c.ID),
-		Detail: fmt.Sprintf("generation=%d transcript=%x", c.Deal.Generation, c.Deal.Transcript),
-	})
 }

@@ -40,7 +40,9 @@ type Resource struct {
 }
 
 // Custodial reports whether custodians decide alone in ceremonies of this purpose, so that they need no administrator to appoint one.
-func (p Purpose) Custodial() bool { return p == PurposeRoster || p == PurposeAppointment }
+func (p Purpose) Custodial() bool {
+	return p == PurposeRoster || p == PurposeAppointment || p.Changes()
+}
 
 // OfKey is the resource that a key is.
 func (s *State) OfKey(name KeyName) Resource { return Resource{Name: name, Key: s.KeyRecord(name)} }

@@ -202,7 +202,7 @@ func (m Material) check(x *execution, algorithm, class string, public bool) erro
 		return invalid("class %s never exports, and the material is exportable", c.Name)
 	case x.state.cluster.MasterGeneration == 0:
 		return refuse(CodeConflict, "there is no master key yet; custodians make it with: conclave ceremony generate")
-	case m.Generation != x.state.cluster.MasterGeneration:
+	case !x.state.Opens(m.Generation):
 		return refuse(CodeConflict, "wrapped under master generation %d, generation %d is in force: try again", m.Generation, x.state.cluster.MasterGeneration)
 	case c.HardwareOnly && !m.HardwareSafe && !x.state.cluster.Dev:
 		return refuse(CodeUnsupported, "class %s is for hardware only, and the material was made in a token without a hardware boundary", c.Name)
@@ -227,10 +227,14 @@ func validMaterial(algorithm string, m Material) error {
 	if err := validSize("the public key", m.PublicKey, 0, maxPublicKey); err != nil {
 		return err
 	}
-	if err := validSize("the wrapped key", m.Blob, 1, maxBlob); err != nil {
+	return validWrapped(m.Blob, m.MAC)
+}
+
+func validWrapped(blob, mac []byte) error {
+	if err := validSize("the wrapped key", blob, 1, maxBlob); err != nil {
 		return err
 	}
-	return validSize("the binding MAC", m.MAC, macSize, macSize)
+	return validSize("the binding MAC", mac, macSize, macSize)
 }
 
 // usableEverywhere: a key is only made if any node can serve it, because clients may call any node.
@@ -344,8 +348,8 @@ func (s *State) setKey(k Key) {
 	}
 	old, replaced := s.keys.Set(k.Name, &k)
 	s.byName.set(&k)
-	old.taint(s, -1)
-	k.taint(s, 1)
+	old.tally(s, -1)
+	k.tally(s, 1)
 	if !replaced {
 		k.plan(s)
 		s.countKey(k.Class, 1)
@@ -365,12 +369,15 @@ func (s *State) setKey(k Key) {
 	}
 }
 
-// taint counts the compromised versions of a key, by their material; nil: there is none.
-func (k *Key) taint(s *State, by int) {
+// tally counts the versions of a key by their master, and the compromised ones by their material; nil: there is none.
+func (k *Key) tally(s *State, by int) {
 	if k == nil {
 		return
 	}
 	for _, v := range k.Versions {
+		if len(v.Blob) > 0 {
+			s.wrapped[v.Generation%2] += by
+		}
 		if len(v.Tainted) == 0 {
 			continue
 		}

@@ -35,7 +35,7 @@ const (
 	MaxCertificates = 50_000  // valid ones: at the limit the expired and the revoked are forgotten
 	MaxRenewals     = 256     // of one issued certificate, that are valid, and twice as many revoked ones: 128 machines may have copies, each with an old one and a new one. Without end they would fill the table and the log
 	MaxRosters      = 1000    // custodians' programs follow the whole chain
-	MaxCeremonies   = 48      // kept; the log has them all. Every custodian may have a roster and an appointment open
+	MaxCeremonies   = 72      // kept; the log has them all. Every custodian may have one open of each of four purposes
 	MaxBarriers     = 16_384  // four seconds, about the longest lease, of some thousand restrictions each
 
 	// RequestHorizon is how long, in log time, a request id is remembered. An older one is refused and never executed again.

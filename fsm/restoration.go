@@ -86,7 +86,10 @@ func (s *restoration) restoreCeremony(c *Ceremony) error {
 	if len(s.state.ceremonies) >= MaxCeremonies {
 		return invalid("more than %d ceremonies", MaxCeremonies)
 	}
-	dealt := c.Phase == PhaseAcknowledge && c.Purpose == PurposeGenesis
+	dealt := c.Phase == PhaseAcknowledge && c.Purpose.Deals()
+	if c.Purpose.Changes() && s.state.master == nil {
+		return invalid("ceremony %s replaces shares of no master", c.ID)
+	}
 	if dealt && (c.Deal == nil || len(c.Commitments) != len(c.Roster.Custodians)) {
 		return invalid("ceremony %s waits for acknowledgements of no deal", c.ID)
 	}
@@ -125,7 +128,7 @@ func (s *restoration) restoreKey(k *Key) error {
 	s.ofClass[k.Class]++
 	k.share()
 	s.state.byName.set(k)
-	k.taint(s.state, 1)
+	k.tally(s.state, 1)
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -19,7 +18,11 @@ func RosterHash(r Roster) [32]byte {
 	for _, n := range r.Nodes {
 		b = b.node(n)
 	}
-	return sha256.Sum256(b.bytes(r.Previous[:]))
+	b = b.bytes(r.Previous[:])
+	if r.Dealing != "" || r.Generation != 0 || r.Restart != 0 { // else not: backups have rosters that were signed without these
+		b = b.text(string(r.Dealing)).uint32(r.Generation).uint64(uint64(r.Restart))
+	}
+	return sha256.Sum256(b)
 }
 
 // RosterMessage is what custodians sign to put a roster in force.
@@ -111,6 +114,9 @@ func ValidRoster(r Roster) error {
 	}
 	if n := len(r.Nodes); n == 0 || n > MaxNodes {
 		return invalid("a roster has 1 to %d nodes, not %d", MaxNodes, n)
+	}
+	if r.Restart != 0 && r.Restart != NoRestart && (r.Restart < MinRestart || r.Restart > MaxRestart) {
+		return invalid("the time for a restart without custodians is %s to %s, not %s", MinRestart, MaxRestart, r.Restart)
 	}
 	if err := validCustodians(r.Custodians); err != nil {
 		return err
@@ -288,9 +294,8 @@ func (c StartRoster) check(x *execution) error {
 	if err := follows(c.Roster, current); err != nil {
 		return refuse(CodeConflict, "roster version %d: %v: read the roster again", c.Roster.Version, err)
 	}
-	same := slices.EqualFunc(c.Roster.Custodians, current.Custodians, sameCustodian)
-	if !same || c.Roster.Threshold != current.Threshold {
-		return invalid("a roster ceremony changes the nodes only: other custodians or another threshold need new shares")
+	if !c.Roster.sameShares(current) {
+		return invalid("a roster ceremony changes the nodes only: other custodians or another threshold need new shares (conclave ceremony change-custodians)")
 	}
 	if len(x.state.rosters) >= MaxRosters {
 		return refuse(CodeLimit, "the chain has %d rosters, which is its limit", MaxRosters)
@@ -299,10 +304,6 @@ func (c StartRoster) check(x *execution) error {
 		return err
 	}
 	return c.Roster.checkSignature(x, c.Custodian, c.Signature)
-}
-
-func sameCustodian(a, b Custodian) bool {
-	return a.Name == b.Name && a.Recipient == b.Recipient && bytes.Equal(a.SigningKey, b.SigningKey)
 }
 
 // checkSignature: the custodians of the roster in force decide about the next.
@@ -359,15 +360,16 @@ func (c Ceremony) addRosterSignature(x *execution, who CustodianName, signature 
 }
 
 func (r Roster) activate(x *execution) {
-	for _, purpose := range []Purpose{PurposeRoster, PurposeAppointment} { // it decides from now on
+	for _, purpose := range []Purpose{PurposeRoster, PurposeAppointment, PurposeCustodians, PurposeRotation} { // it decides from now on
 		x.abortCeremonies(purpose, func(Ceremony) bool { return true }, "another roster came into force")
 	}
 	x.state.rosters = append(slices.Clip(x.state.rosters), r)
 	hash := RosterHash(r)
-	x.emit(Event{
-		Action: "roster.activate", Subject: clusterSubject,
-		Detail: fmt.Sprintf("version=%d threshold=%d custodians=%d nodes=%d hash=%x", r.Version, r.Threshold, len(r.Custodians), len(r.Nodes), hash),
-	})
+	detail := fmt.Sprintf("version=%d threshold=%d custodians=%d nodes=%d hash=%x", r.Version, r.Threshold, len(r.Custodians), len(r.Nodes), hash)
+	if r.Restart != 0 {
+		detail += " restart_within=" + r.RestartWithin().String()
+	}
+	x.emit(Event{Action: "roster.activate", Subject: clusterSubject, Detail: detail})
 }
 
 // lifetime fills in and bounds a ceremony's time to live.

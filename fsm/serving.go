@@ -108,7 +108,7 @@ func (c DrainNode) apply(x *execution) error {
 	if err := n.mayDrain(x); err != nil {
 		return err
 	}
-	n.DrainedAt = x.index
+	n.DrainedAt, n.LastDrain = x.index, x.index
 	n.order(x, StandingServing, StandingDraining, c.Reason, "")
 	x.state.drained++
 	return nil
@@ -224,12 +224,12 @@ func (c RemoveNode) mayLeave(x *execution, n Node) error {
 	}
 }
 
-// abortRostersOf ends the genesis and the roster ceremonies that propose a node which leaves: no custodian is to put it in force.
+// abortRostersOf ends the ceremonies whose roster has a node which leaves: no custodian is to put it in force.
 func (x *execution) abortRostersOf(id NodeID) {
 	proposes := func(c Ceremony) bool {
 		return slices.ContainsFunc(c.Roster.Nodes, func(n RosterNode) bool { return n.ID == id })
 	}
-	for _, purpose := range []Purpose{PurposeGenesis, PurposeRoster} {
+	for _, purpose := range []Purpose{PurposeGenesis, PurposeRoster, PurposeCustodians, PurposeRotation} {
 		x.abortCeremonies(purpose, proposes, "node "+string(id)+" was ordered to leave")
 	}
 }
@@ -284,6 +284,7 @@ func (b PendingBarrier) settleNode(x *execution) {
 	x.state.drained--
 	x.emit(Event{Action: "node.removed", Subject: b.Subject, From: StandingRemoving.String()})
 	x.settleDestructions(id)
+	x.settleRotation(id)
 	if open, ok := x.state.Ceremonies().Open(PurposeUnseal); ok && len(open.Unsealed) > 0 {
 		open.endUnseal(x) // it may have been the last one that was waited for
 		x.result.Ceremony = ""

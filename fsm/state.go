@@ -19,7 +19,8 @@ type State struct {
 	restriction uint64 // index of the last one that took a right away
 	// leftAvailable is the index of the last entry by which keys ceased to be of LeaseAvailable, destroyed ones too; see Barriers.Lease.
 	leftAvailable uint64
-	drained       int // derived: how many of nodes are not of the serving set
+	drained       int    // derived: how many of nodes are not of the serving set
+	wrapped       [2]int // derived: how many versions are wrapped under the even and the odd generation; there are never more than two
 	tree          Frontier
 
 	nodes        sorted[NodeID, *Node]
@@ -110,7 +111,7 @@ func newState() *State {
 // copy costs the same however much the state holds.
 func (s *State) copy() *State {
 	c := &State{
-		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, tree: s.tree,
+		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
 		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 	}
@@ -220,6 +221,16 @@ func (cs Ceremonies) Latest(p Purpose) (Ceremony, bool) {
 // Open is the one of a purpose ("": of any, the last begun) that is neither done nor aborted nor expired by log time.
 func (cs Ceremonies) Open(p Purpose) (Ceremony, bool) {
 	return lastCeremony(cs.state.ceremonies, func(c Ceremony) bool { return (p == "" || c.Purpose == p) && c.open() && !c.expired(cs.state.now) })
+}
+
+// Dealing are the open ones in which a node deals shares.
+func (cs Ceremonies) Dealing(n NodeID) (all []Ceremony) {
+	for _, c := range cs.state.ceremonies {
+		if c.Dealer == n && c.open() && !c.expired(cs.state.now) {
+			all = append(all, c)
+		}
+	}
+	return all
 }
 
 func lastCeremony(all []Ceremony, match func(Ceremony) bool) (Ceremony, bool) {

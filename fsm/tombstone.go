@@ -65,7 +65,7 @@ var tombstoneTable = kind{
 		if twice {
 			return invalid("it stands twice")
 		}
-		k.taint(s.state, 1)
+		k.tally(s.state, 1)
 		s.ids = append(s.ids, nameOf{firstBytes(string(id)), id, name})
 		return nil
 	},
@@ -103,8 +103,8 @@ func (k *Key) bury(s *State) {
 			s.schedule.Delete(e)
 		}
 		s.countKey(old.Class, -1)
-		old.taint(s, -1)
-		k.taint(s, 1)
+		old.tally(s, -1)
+		k.tally(s, 1)
 		if c := s.Classes().Record(old.Class); c != nil && c.Lease == LeaseAvailable {
 			s.leftAvailable = s.applied
 		}

@@ -85,21 +85,25 @@ func (c RecordShareVerdict) apply(x *execution) error {
 	if err := c.check(x); err != nil {
 		return err
 	}
-	verdict := ShareVerdict{Custodian: c.Custodian, Node: c.Node, Accepted: c.Accepted, Reason: c.Reason, At: x.state.now, Index: x.index}
-	open.Verdicts = slices.DeleteFunc(slices.Clone(open.Verdicts), func(v ShareVerdict) bool {
-		return v.Custodian == c.Custodian && v.Node == c.Node
+	open.judge(x, ShareVerdict{Custodian: c.Custodian, Node: c.Node, Accepted: c.Accepted, Reason: c.Reason})
+	return nil
+}
+
+// judge keeps a node's finding on a share, and tells the log.
+func (open Ceremony) judge(x *execution, v ShareVerdict) {
+	v.At, v.Index = x.state.now, x.index
+	open.Verdicts = slices.DeleteFunc(slices.Clone(open.Verdicts), func(have ShareVerdict) bool {
+		return have.Custodian == v.Custodian && have.Node == v.Node
 	})
-	open.Verdicts = append(open.Verdicts, verdict)
+	open.Verdicts = append(open.Verdicts, v)
 	open.put(x)
 	x.result.Ceremony = open.ID
 	to := "refused"
-	if c.Accepted {
+	if v.Accepted {
 		to = "accepted"
+		x.noteDrill(v.Custodian)
 	}
-	x.emit(Event{
-		Subject: custodianSubject(c.Custodian), SubjectID: string(open.ID), To: to, Reason: c.Reason, Detail: "node=" + string(c.Node),
-	})
-	return nil
+	x.emit(Event{Subject: custodianSubject(v.Custodian), SubjectID: string(open.ID), To: to, Reason: v.Reason, Detail: "node=" + string(v.Node)})
 }
 
 func (c RecordShareVerdict) check(x *execution) error {
@@ -113,14 +117,16 @@ func (c RecordShareVerdict) check(x *execution) error {
 	return ValidReason(c.Reason)
 }
 
-// RecordNodeUnsealed says that Node, in the process Boot, opened the master. Ceremony is empty when a persistent master was
-// restored. Refused if a seal order was applied after the state the node decided on (Seen).
+// RecordNodeUnsealed says that Node, in the process Boot, opened the master. Ceremony is empty when no custodian
+// took part. Refused if a seal order was applied after the state the node decided on (Seen).
 type RecordNodeUnsealed struct {
 	Node       NodeID     `cbor:"1,keyasint,omitempty"`
 	Boot       string     `cbor:"2,keyasint,omitempty"`
 	Generation uint32     `cbor:"3,keyasint,omitempty"`
 	Ceremony   CeremonyID `cbor:"4,keyasint,omitempty"`
 	Seen       uint64     `cbor:"5,keyasint,omitempty"`
+	// Serving: the process was unsealed before, and has got a new master. It keeps its leases.
+	Serving bool `cbor:"6,keyasint,omitempty"`
 }
 
 func (c RecordNodeUnsealed) by(s *State, from NodeID) bool {
@@ -134,7 +140,10 @@ func (c RecordNodeUnsealed) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	n.UnsealedBoot, n.UnsealedAt = c.Boot, x.index
+	n.Generation, n.OpenedAt = c.Generation, x.index
+	if !c.Serving {
+		n.UnsealedBoot, n.UnsealedAt = c.Boot, x.index
+	}
 	x.state.nodes.Set(n.ID, &n)
 	x.emit(Event{
 		Subject: nodeSubject(n.ID), SubjectID: c.Boot,
@@ -166,7 +175,9 @@ func (c RecordNodeUnsealed) check(x *execution) (Node, error) {
 		return Node{}, refuse(CodeConflict, "a seal order at index %d came after index %d, on which node %s decided: it must seal", x.state.cluster.SealedAt, c.Seen, n.ID)
 	case ok && held.StartedIndex < x.state.cluster.SealedAt:
 		return Node{}, refuse(CodeConflict, "a seal order at index %d came after ceremony %s began: node %s must seal", x.state.cluster.SealedAt, held.ID, n.ID)
-	case c.Generation == 0 || c.Generation != x.state.cluster.MasterGeneration:
+	case c.Serving && (n.UnsealedBoot != c.Boot || n.UnsealedAt < x.state.cluster.SealedAt):
+		return Node{}, refuse(CodeConflict, "process %s does not serve as node %s: it must seal", c.Boot, n.ID)
+	case c.Generation == 0 || !x.state.Opens(c.Generation):
 		return Node{}, refuse(CodeConflict, "node %s opened master generation %d, in force is %d", n.ID, c.Generation, x.state.cluster.MasterGeneration)
 	}
 	return n, nil
@@ -189,7 +200,7 @@ func (x *execution) countUnsealed(id NodeID) {
 func (open Ceremony) endUnseal(x *execution) {
 	roster, _ := x.state.Roster()
 	for _, rn := range roster.Nodes {
-		if n, _ := x.state.Node(rn.ID); x.state.GetsShares(rn) && (n.UnsealedAt <= open.StartedIndex || n.sealedSince(x, open)) {
+		if n, _ := x.state.Node(rn.ID); x.state.GetsShares(rn) && (n.OpenedAt <= open.StartedIndex || n.sealedSince(x, open)) {
 			return
 		}
 	}
@@ -198,7 +209,7 @@ func (open Ceremony) endUnseal(x *execution) {
 
 // sealedSince reports that a node has judged a share after it had reported: only a sealed one does, so it has begun anew and waits for more.
 func (n Node) sealedSince(x *execution, open Ceremony) bool {
-	return slices.ContainsFunc(open.Verdicts, func(v ShareVerdict) bool { return v.Node == n.ID && v.Index > n.UnsealedAt })
+	return slices.ContainsFunc(open.Verdicts, func(v ShareVerdict) bool { return v.Node == n.ID && v.Index > n.OpenedAt })
 }
 
 // SealCluster orders every node to seal.
@@ -206,7 +217,7 @@ type SealCluster struct {
 	Reason string `cbor:"1,keyasint,omitempty"`
 }
 
-// apply is one officer's order. It also aborts an open unseal ceremony: shares that came before the order must not
+// apply is one officer's order. It also aborts the ceremonies to which shares are given: shares that came before the order must not
 // undo it after.
 func (c SealCluster) apply(x *execution) error {
 	if err := ValidReason(c.Reason); err != nil {
@@ -219,7 +230,7 @@ func (c SealCluster) apply(x *execution) error {
 	x.restrict(clusterSubject)
 	x.emit(Event{Subject: clusterSubject, SubjectID: x.state.cluster.ID, Reason: c.Reason})
 	for _, open := range x.state.ceremonies {
-		if open.Purpose == PurposeUnseal && open.open() {
+		if (open.Purpose == PurposeUnseal || open.Purpose.Changes()) && open.open() {
 			open.abort(x, "the cluster was ordered to seal")
 		}
 	}

@@ -9,8 +9,6 @@ import (
 // Rewrapper is a Token that can move wrapped keys from one master generation to the next. A working copy cannot be wrapped, which
 // is the point of it; so a rekey has the token take the old wrap keys once more, as handles that unwrap to what can be wrapped
 // again (and still not be read). They exist between BeginRewrap and End, which is a custodians' ceremony.
-//
-// Nothing calls it yet but tests.
 type Rewrapper interface {
 	// BeginRewrap takes two generations of one cluster, from before to. One of them must be the open master: whoever has no master
 	// open has no business here, and sealing the token ends the rewrapping too. from and to stay the caller's, who wipes them.

@@ -71,7 +71,7 @@ var allowed = map[string]map[string]string{
 	},
 	"vault/seal": {
 		"vault/control": "this node's state, its reports and the other nodes", "fsm": "ceremonies and rosters", "hsm": "the token that holds the master", "cluster/lease": "a leaf: whether this node is ready",
-		"vault/ceremony": "shares", "vault/guard": "errors, and the working copies that a seal order closes", "vault/policy": "callers", "vault/replica": "the applied state",
+		"vault/wholefile": "a leaf: the restart file is written whole", "vault/ceremony": "shares", "vault/guard": "errors, and the working copies that a seal order closes", "vault/policy": "callers", "vault/replica": "the applied state",
 	},
 	"vault/members": {
 		"vault/control": "this node's state, its orders and reports, and the other nodes", "vault/seal": "the ceremony that appoints administrators, and whether a node is sealed", "fsm": "nodes and certificates", "fsm/warrant": "a leaf: what issuers of certificates sign",

@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/seal"
 )
 
 func ceremonyReply(c fsm.Ceremony, index uint64, err error) (*vaultpb.CeremonyReply, error) {
@@ -111,6 +112,44 @@ func (s ceremoniesServer) SignAppointment(ctx context.Context, r *vaultpb.SignAp
 		return ceremonyReply(s.vault.Seal.OrderCeremony(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.SignAppointment{
 			Ceremony: fsm.CeremonyID(r.GetCeremony()), Custodian: fsm.CustodianName(r.GetCustodian()), Signature: r.GetSignature(),
 		}))
+	})
+}
+
+// StartChange implements vaultpb.CeremoniesServer.
+func (s ceremoniesServer) StartChange(ctx context.Context, r *vaultpb.StartChangeRequest) (*vaultpb.CeremonyReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
+		return ceremonyReply(s.vault.Seal.StartChange(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.StartChange{
+			Custodians: each(r.GetCustodians(), custodianFromPB), Threshold: r.GetThreshold(), NewMaster: r.GetNewMaster(), Reason: r.GetReason(), TTL: duration(r.GetTtl()),
+		}))
+	})
+}
+
+// Consent implements vaultpb.CeremoniesServer.
+func (s ceremoniesServer) Consent(ctx context.Context, r *vaultpb.ConsentRequest) (*vaultpb.CeremonyReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
+		return ceremonyReply(s.vault.Seal.Consent(ctx, c, seal.Consent{
+			Ceremony: fsm.CeremonyID(r.GetCeremony()), Custodian: fsm.CustodianName(r.GetCustodian()), RosterSignature: r.GetRosterSignature(), Sealed: r.GetSealed(), Signature: r.GetSignature(),
+		}))
+	})
+}
+
+// RetireMaster implements vaultpb.CeremoniesServer.
+func (s ceremoniesServer) RetireMaster(ctx context.Context, r *vaultpb.RetireMasterRequest) (*vaultpb.RetireMasterReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.RetireMasterReply, error) {
+		cmd := fsm.RetireMaster{Generation: r.GetGeneration(), Index: r.GetBackupIndex()}
+		if len(r.GetBackupSha256()) == len(cmd.Backup) { // else it is refused as no backup
+			cmd.Backup = [32]byte(r.GetBackupSha256())
+		}
+		progress, index, err := s.vault.Seal.Retire(ctx, c, fsm.RequestID(r.GetRequestId()), cmd)
+		return &vaultpb.RetireMasterReply{Rotation: rotationToPB(progress), Index: index}, err
+	})
+}
+
+// Drill implements vaultpb.CeremoniesServer.
+func (s ceremoniesServer) Drill(ctx context.Context, r *vaultpb.DrillRequest) (*vaultpb.GetRostersReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.GetRostersReply, error) {
+		now, err := s.vault.Seal.Drill(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.RecordDrill{Custodian: fsm.CustodianName(r.GetCustodian()), Signature: r.GetSignature()}, r.GetProof())
+		return mastersToPB(now), err
 	})
 }
 

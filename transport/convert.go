@@ -86,6 +86,7 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 	return &vaultpb.NodeStatus{
 		Id: string(n.ID), Addr: n.Addr, Datacenter: n.Datacenter, Hsm: n.HSM, HsmLibrary: n.Library, Sealed: n.Sealed, Role: n.Role, Applied: n.Applied, Digest: n.Digest,
 		DigestIndex: n.DigestIndex, Standing: n.Standing, InRoster: n.InRoster, Voter: n.Voter, Lease: n.Lease, Term: n.Term, Error: n.Error, Version: n.Version,
+		RestartTrouble: n.RestartTrouble, RestartKeepers: each(n.RestartKeepers, nodeName), RestartedAt: stamp(n.RestartedAt), RotationTrouble: n.RotationTrouble,
 		Understands: n.Understands, Backup: backupStatusToPB(n.Backup),
 		DiskFree: n.DiskFree, DiskTotal: n.DiskTotal, DiskFullIn: period(n.DiskFullIn), DiskTrouble: n.DiskTrouble, UsageTrouble: n.UsageTrouble, SyslogTrouble: n.SyslogTrouble,
 	}

@@ -3,6 +3,8 @@ package transport
 import (
 	"fmt"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -35,15 +37,20 @@ func viewToPB(v seal.SignedView) *vaultpb.NodeView {
 }
 
 func rosterToPB(r fsm.Roster) *vaultpb.Roster {
-	return &vaultpb.Roster{
-		Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Custodians: each(r.Custodians, custodianToPB), Previous: r.Previous[:],
+	out := &vaultpb.Roster{
+		Dealing: string(r.Dealing), Generation: r.Generation, Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Custodians: each(r.Custodians, custodianToPB), Previous: r.Previous[:],
 		Nodes:      each(r.Nodes, rosterNodeToPB),
 		Signatures: each(r.Signatures, rosterSignatureToPB),
 	}
+	if r.Restart != 0 {
+		out.RestartWithin = durationpb.New(r.Restart)
+	}
+	return out
 }
 
 func rosterFromPB(r *vaultpb.Roster) (fsm.Roster, error) {
 	out := fsm.Roster{
+		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(),
 		Version: r.GetVersion(), ClusterID: r.GetClusterId(), Threshold: r.GetThreshold(), Custodians: each(r.GetCustodians(), custodianFromPB),
 		Nodes: each(r.GetNodes(), func(n *vaultpb.RosterNode) fsm.RosterNode {
 			return fsm.RosterNode{ID: fsm.NodeID(n.GetId()), ExchangeKey: n.GetExchangeKey(), IdentityKey: n.GetIdentityKey()}
@@ -62,7 +69,7 @@ func ceremonyToPB(c fsm.Ceremony) *vaultpb.Ceremony {
 		ExpiresAt: stamp(c.ExpiresAt), EndedAt: stamp(c.EndedAt), Reason: c.Reason, Nonce: c.Nonce, Roster: rosterToPB(c.Roster),
 		Dealer: string(c.Dealer), DealerCommitment: c.DealerCommitment, Steps: each(c.Steps, stepToPB),
 		Commitments: each(c.Commitments, commitmentToPB), Deal: dealToPB(c.Deal), Verdicts: each(c.Verdicts, verdictToPB),
-		Unsealed: each(c.Unsealed, nodeName), Appointment: appointmentToPB(c),
+		Unsealed: each(c.Unsealed, nodeName), Appointment: appointmentToPB(c), Motive: c.Motive,
 	}
 }
 
@@ -115,7 +122,24 @@ func nodeShareFromPB(s *vaultpb.SealedNodeShare) ceremony.NodeShare {
 func mastersToPB(r seal.Rosters) *vaultpb.GetRostersReply {
 	out := &vaultpb.GetRostersReply{ClusterId: r.ClusterID, Rosters: each(r.Chain, rosterToPB), Members: each(r.Members, rosterNodeToPB), Index: r.Index}
 	if r.Mastered {
-		out.Master = &vaultpb.Master{Generation: r.Master.Generation, Threshold: r.Master.Threshold, Commitments: r.Master.Commitments}
+		out.Master = &vaultpb.Master{
+			Generation: r.Master.Generation, Threshold: r.Master.Threshold, Commitments: r.Master.Commitments,
+			Rotation: rotationToPB(r.Rotation), Drills: each(r.Drills, drillToPB), DealtAt: stamp(r.Master.Since),
+		}
 	}
 	return out
+}
+
+func drillToPB(d fsm.Drill) *vaultpb.CustodianDrill {
+	return &vaultpb.CustodianDrill{Custodian: string(d.Custodian), At: stamp(d.At), Due: stamp(d.At.Add(fsm.DrillEvery))}
+}
+
+func rotationToPB(p *seal.Progress) *vaultpb.Rotation {
+	if p == nil {
+		return nil
+	}
+	return &vaultpb.Rotation{
+		FormerGeneration: p.From, Step: string(p.Step), Versions: max(p.Versions, uint64(p.Left)), VersionsLeft: uint64(p.Left), NodesWaiting: each(p.Waiting, nodeName),
+		Receipts: each(p.Destruction.Receipts, func(r fsm.Receipt) string { return string(r.Node) }), ReceiptsMissing: each(p.Owing, nodeName), Except: each(p.Destruction.Except, nodeName),
+	}
 }

@@ -78,13 +78,14 @@ func conversions() map[string]conversion {
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) }, map[string][]string{"hsm_library": {"Library"}},
-			nil},
+			map[string]string{"Keeps": "restart_keepers of the other nodes"}},
 		"node": {node, func() proto.Message { return nodeToPB(*node) }, map[string][]string{
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},
 			"capabilities": {"Device"}, "fingerprint": {"ID", "IdentityKey", "ExchangeKey"}, "invited_with": {"With"},
 		}, map[string]string{
 			"Certificate": "the node shows it", "GossipKey": "sealed secrets stay in the cluster",
 			"UnsealedBoot": internal, "UnsealedAt": "status asks the node itself", "DrainedAt": "standing says so", "RemovedAt": "standing says so", "Witness": "standing says so",
+			"Generation": "status says who waits for a new master", "OpenedAt": internal, "LastDrain": internal, "Restart": "status has it",
 		}},
 		"certificate": {certificate, func() proto.Message { return certificateToPB(*certificate) }, map[string][]string{"revoked": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"}},
 			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own"}},
@@ -92,9 +93,9 @@ func conversions() map[string]conversion {
 		"proven":      {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
 		"record":      {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},
 		"head":        {head, func() proto.Message { return headToPB(*head) }, nil, nil},
-		"roster":      {roster, func() proto.Message { return rosterToPB(*roster) }, nil, nil},
+		"roster":      {roster, func() proto.Message { return rosterToPB(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
 		"step":        {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
-		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, nil},
+		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it"}},
 		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal}},
 		"answer":      {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
 		"budget":      {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
@@ -111,7 +112,7 @@ func conversions() map[string]conversion {
 			map[string]string{"DealerBoot": internal}},
 		"event page": {page, func() proto.Message { return eventsToPB(*page) }, map[string][]string{"items": {"Events"}, "next_page_token": {"Next"}}, nil},
 		"rosters": {rosters, func() proto.Message { return mastersToPB(*rosters) },
-			map[string][]string{"rosters": {"Chain"}, "master": {"Master", "Mastered"}}, nil},
+			map[string][]string{"rosters": {"Chain"}, "master": {"Master", "Mastered", "Drills", "Rotation"}}, nil},
 	}
 }
 
@@ -259,8 +260,8 @@ func TestAbsentStaysAbsent(t *testing.T) {
 
 func TestMasterToPB(t *testing.T) {
 	m := filled[fsm.Master]()
-	got := mastersToPB(seal.Rosters{Master: *m, Mastered: true}).GetMaster()
-	want := &vaultpb.Master{Generation: m.Generation, Threshold: m.Threshold, Commitments: m.Commitments}
+	got := mastersToPB(seal.Rosters{Master: *m, Mastered: true, Drills: m.Drills, Rotation: filled[seal.Progress]()}).GetMaster()
+	want := &vaultpb.Master{Generation: m.Generation, Threshold: m.Threshold, Commitments: m.Commitments, DealtAt: stamp(m.Since), Drills: got.GetDrills(), Rotation: got.GetRotation()}
 	if !proto.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

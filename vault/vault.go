@@ -53,8 +53,9 @@ type Config struct {
 	Passing Passing
 	// Disk is that of the node's data directory; nil: nobody looks at it.
 	Disk *space.Disk
-	// PersistMaster keeps the master on the token across restarts (setting seal: persistent).
-	PersistMaster bool
+	// Seal and RestartFile: see seal.Config.
+	Seal        seal.Mode
+	RestartFile string
 	// Backups says how this node's own backups are; nil: it makes none.
 	Backups func() *members.BackupStatus
 	// Forwarded: see guard.Config. SyslogTrouble says which receivers are behind. Both are nil on a node without receivers.
@@ -132,7 +133,8 @@ func New(cfg Config) (*Vault, error) {
 	v.budgets.guard, v.Crypto.guard = g, g
 	cfg.Replica.OnPublish(g.Unfence)
 	v.Seal = seal.New(seal.Config{
-		Control: v.Control, Token: cfg.Token, Guard: g, PersistMaster: cfg.PersistMaster, Sealed: v.budgets.giveBack,
+		Control: v.Control, Token: cfg.Token, Guard: g, Mode: cfg.Seal, RestartFile: cfg.RestartFile, Sealed: v.budgets.giveBack,
+		Erase: func(context.Context, uint64) (fsm.Erasure, error) { return fsm.ErasureState, nil },
 	})
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,

@@ -38,7 +38,7 @@ func run() int {
 		Commands: func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
 				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), dev.Command(), token.Command(env, node.Running), bench.Command(env),
-				custody.CustodianCommand(env), custody.CeremonyCommand(env), custody.UnsealCommand(env),
+				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
 				doctor.Command(env), backups.Command(env),
 			}
 			if more != nil {

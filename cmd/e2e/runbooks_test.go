@@ -16,7 +16,7 @@ import (
 // TestRunbooks plays what operators do on bad days, on one cluster: an upgrade and the way back, a datacenter that burns, a machine that is replaced.
 func TestRunbooks(t *testing.T) {
 	t.Parallel()
-	c := own(t, "ceremony")
+	c := own(t, "")
 	c.admin.ok(t, "key", "create", "kept", "--algorithm", "ed25519")
 	c.upgraded(t)
 	c.burned(t, c.nodes[0])
@@ -70,8 +70,12 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 	c.stop(t, n)
 	n.program = release
 	c.start(t, n)
-	c.back(t)
-	c.unseal(t, "alice", "bob")
+	eventually(t, 30*time.Second, "it serves without custodians", func() error {
+		if o := c.admin.run(t, says(t, "upgrade.md", "health", "n1.yaml", n.config())...); o.code != 0 {
+			return errors.New(o.errors)
+		}
+		return nil
+	})
 }
 
 // upgraded plays the page on upgrades: node by node, once back, and up again; then the level is raised, and the old release stops.
@@ -79,11 +83,9 @@ func (c *ownCluster) upgraded(t *testing.T) {
 	t.Helper()
 	release, first := nextRelease(t), c.nodes[0]
 	b := manual(t, "upgrade.md")
-	drain, undrain := b.next("node drain"), b.next("node undrain")
+	b.next("health")
 	upgrade := func(n *member) {
-		c.admin.ok(t, swap(drain, "n1", n.id)...)
 		c.install(t, n, release)
-		c.admin.ok(t, swap(undrain, "n1", n.id)...)
 		c.signsEverywhere(t)
 	}
 	upgrade(first)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
 
@@ -114,7 +115,7 @@ func withShareOf(t *testing.T, path, other string) []byte {
 	text := read(t, path)
 	mine, theirs := openIdentity(t, path), openIdentity(t, other)
 	kept := mine.Shares()[0]
-	share, err := theirs.Share(kept.ClusterID, kept.Generation)
+	share, err := theirs.Share(fsm.Roster{ClusterID: kept.ClusterID})
 	if err != nil {
 		t.Fatal(err)
 	}

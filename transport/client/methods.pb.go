@@ -463,6 +463,26 @@ func (c *Client) SignAppointment(ctx context.Context, in *vaultpb.SignAppointmen
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_SignAppointment_FullMethodName, in, opts)
 }
 
+// StartChange opens a ceremony that deals new shares: to other custodians, or of a new master.
+func (c *Client) StartChange(ctx context.Context, in *vaultpb.StartChangeRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
+	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_StartChange_FullMethodName, in, opts)
+}
+
+// Consent brings a present custodian's signature under that, and his share, encrypted to the node that deals.
+func (c *Client) Consent(ctx context.Context, in *vaultpb.ConsentRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
+	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_Consent_FullMethodName, in, opts)
+}
+
+// RetireMaster has every node erase the former master, once all keys are rewrapped and a backup has them.
+func (c *Client) RetireMaster(ctx context.Context, in *vaultpb.RetireMasterRequest, opts ...grpc.CallOption) (*vaultpb.RetireMasterReply, error) {
+	return invoke[vaultpb.RetireMasterReply](ctx, c, vaultpb.Ceremonies_RetireMaster_FullMethodName, in, opts)
+}
+
+// Drill brings a custodian's proof that he has his share.
+func (c *Client) Drill(ctx context.Context, in *vaultpb.DrillRequest, opts ...grpc.CallOption) (*vaultpb.GetRostersReply, error) {
+	return invoke[vaultpb.GetRostersReply](ctx, c, vaultpb.Ceremonies_Drill_FullMethodName, in, opts)
+}
+
 // GetCeremony shows a ceremony: the one with an id, or the latest of a purpose.
 func (c *Client) GetCeremony(ctx context.Context, in *vaultpb.GetCeremonyRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_GetCeremony_FullMethodName, in, opts)

@@ -5408,6 +5408,8 @@ type StatusReply struct {
 	HeldSince           *timestamppb.Timestamp `protobuf:"bytes,28,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`                               // keys that are older are used only if somebody has released them; absent: none is held
 	NeededDatacenters   []string               `protobuf:"bytes,29,rep,name=needed_datacenters,json=neededDatacenters,proto3" json:"needed_datacenters,omitempty"`       // if one of them is lost now, too few voters are left, and the cluster stops
 	UnsealedDatacenter  string                 `protobuf:"bytes,30,opt,name=unsealed_datacenter,json=unsealedDatacenter,proto3" json:"unsealed_datacenter,omitempty"`    // where all unsealed nodes are: if it is lost, no key can be used; empty: they are in several, or there are none
+	Rotation            *Rotation              `protobuf:"bytes,31,opt,name=rotation,proto3" json:"rotation,omitempty"`                                                  // the latest of the master; absent: there was none
+	DrillsOverdue       []*CustodianDrill      `protobuf:"bytes,32,rep,name=drills_overdue,json=drillsOverdue,proto3" json:"drills_overdue,omitempty"`                   // for administrators, auditors and custodians
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -5589,6 +5591,20 @@ func (x *StatusReply) GetUnsealedDatacenter() string {
 	return ""
 }
 
+func (x *StatusReply) GetRotation() *Rotation {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
+}
+
+func (x *StatusReply) GetDrillsOverdue() []*CustodianDrill {
+	if x != nil {
+		return x.DrillsOverdue
+	}
+	return nil
+}
+
 type NodeStatus struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5606,19 +5622,23 @@ type NodeStatus struct {
 	Version     string                 `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"` // of the program
 	HsmLibrary  string                 `protobuf:"bytes,14,opt,name=hsm_library,json=hsmLibrary,proto3" json:"hsm_library,omitempty"`
 	// serving: it uses keys now. Else why not: unreachable, sealed, no lease; or what was ordered of it, known of unreachable nodes too: draining, drained, removing, witness.
-	Standing      string               `protobuf:"bytes,50,opt,name=standing,proto3" json:"standing,omitempty"`
-	InRoster      bool                 `protobuf:"varint,51,opt,name=in_roster,json=inRoster,proto3" json:"in_roster,omitempty"` // a node that is not gets no shares
-	Voter         bool                 `protobuf:"varint,52,opt,name=voter,proto3" json:"voter,omitempty"`                       // whether its vote counts when a leader is elected and when an entry is written; known of unreachable nodes too
-	Understands   uint32               `protobuf:"varint,20,opt,name=understands,proto3" json:"understands,omitempty"`           // newest feature level; 0 from a release that does not say
-	Backup        *BackupStatus        `protobuf:"bytes,60,opt,name=backup,proto3" json:"backup,omitempty"`                      // absent if the node makes none by itself
-	DiskFree      uint64               `protobuf:"varint,61,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // bytes on the disk of its data directory, without its reserve
-	DiskTotal     uint64               `protobuf:"varint,62,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"`
-	DiskFullIn    *durationpb.Duration `protobuf:"bytes,63,opt,name=disk_full_in,json=diskFullIn,proto3" json:"disk_full_in,omitempty"`        // when it is nearly full if it fills up as it did lately; absent: not known, or never
-	DiskTrouble   string               `protobuf:"bytes,64,opt,name=disk_trouble,json=diskTrouble,proto3" json:"disk_trouble,omitempty"`       // for people: it is nearly full, or will be soon; empty: neither
-	UsageTrouble  string               `protobuf:"bytes,65,opt,name=usage_trouble,json=usageTrouble,proto3" json:"usage_trouble,omitempty"`    // for people: its usage log has stopped, is full, or nearly; empty: none of these
-	SyslogTrouble string               `protobuf:"bytes,66,opt,name=syslog_trouble,json=syslogTrouble,proto3" json:"syslog_trouble,omitempty"` // for people: which of its syslog receivers are behind, and why; empty: none
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Standing        string                 `protobuf:"bytes,50,opt,name=standing,proto3" json:"standing,omitempty"`
+	InRoster        bool                   `protobuf:"varint,51,opt,name=in_roster,json=inRoster,proto3" json:"in_roster,omitempty"` // a node that is not gets no shares
+	Voter           bool                   `protobuf:"varint,52,opt,name=voter,proto3" json:"voter,omitempty"`                       // whether its vote counts when a leader is elected and when an entry is written; known of unreachable nodes too
+	Understands     uint32                 `protobuf:"varint,20,opt,name=understands,proto3" json:"understands,omitempty"`           // newest feature level; 0 from a release that does not say
+	Backup          *BackupStatus          `protobuf:"bytes,60,opt,name=backup,proto3" json:"backup,omitempty"`                      // absent if the node makes none by itself
+	DiskFree        uint64                 `protobuf:"varint,61,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // bytes on the disk of its data directory, without its reserve
+	DiskTotal       uint64                 `protobuf:"varint,62,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"`
+	DiskFullIn      *durationpb.Duration   `protobuf:"bytes,63,opt,name=disk_full_in,json=diskFullIn,proto3" json:"disk_full_in,omitempty"`              // when it is nearly full if it fills up as it did lately; absent: not known, or never
+	DiskTrouble     string                 `protobuf:"bytes,64,opt,name=disk_trouble,json=diskTrouble,proto3" json:"disk_trouble,omitempty"`             // for people: it is nearly full, or will be soon; empty: neither
+	UsageTrouble    string                 `protobuf:"bytes,65,opt,name=usage_trouble,json=usageTrouble,proto3" json:"usage_trouble,omitempty"`          // for people: its usage log has stopped, is full, or nearly; empty: none of these
+	SyslogTrouble   string                 `protobuf:"bytes,66,opt,name=syslog_trouble,json=syslogTrouble,proto3" json:"syslog_trouble,omitempty"`       // for people: which of its syslog receivers are behind, and why; empty: none
+	RestartTrouble  string                 `protobuf:"bytes,70,opt,name=restart_trouble,json=restartTrouble,proto3" json:"restart_trouble,omitempty"`    // for people: why, with seal: peers, it is sealed or would stay so after a restart
+	RestartKeepers  []string               `protobuf:"bytes,71,rep,name=restart_keepers,json=restartKeepers,proto3" json:"restart_keepers,omitempty"`    // nodes that have its restart key
+	RestartedAt     *timestamppb.Timestamp `protobuf:"bytes,72,opt,name=restarted_at,json=restartedAt,proto3" json:"restarted_at,omitempty"`             // when it last got that key back; absent: never
+	RotationTrouble string                 `protobuf:"bytes,73,opt,name=rotation_trouble,json=rotationTrouble,proto3" json:"rotation_trouble,omitempty"` // for people: why it cannot do its part in rotating the master
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -5822,6 +5842,34 @@ func (x *NodeStatus) GetUsageTrouble() string {
 func (x *NodeStatus) GetSyslogTrouble() string {
 	if x != nil {
 		return x.SyslogTrouble
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetRestartTrouble() string {
+	if x != nil {
+		return x.RestartTrouble
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetRestartKeepers() []string {
+	if x != nil {
+		return x.RestartKeepers
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetRestartedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RestartedAt
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetRotationTrouble() string {
+	if x != nil {
+		return x.RotationTrouble
 	}
 	return ""
 }
@@ -13692,6 +13740,9 @@ type Roster struct {
 	Nodes         []*RosterNode          `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Previous      []byte                 `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`
 	Signatures    []*RosterSignature     `protobuf:"bytes,7,rep,name=signatures,proto3" json:"signatures,omitempty"`
+	Dealing       string                 `protobuf:"bytes,8,opt,name=dealing,proto3" json:"dealing,omitempty"`                                   // ceremony that dealt the shares; empty: the genesis
+	Generation    uint32                 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"`                            // of their master; 0: of the genesis
+	RestartWithin *durationpb.Duration   `protobuf:"bytes,10,opt,name=restart_within,json=restartWithin,proto3" json:"restart_within,omitempty"` // for how long a node's restart key is given back; absent: 1 hour; negative: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13775,6 +13826,538 @@ func (x *Roster) GetSignatures() []*RosterSignature {
 	return nil
 }
 
+func (x *Roster) GetDealing() string {
+	if x != nil {
+		return x.Dealing
+	}
+	return ""
+}
+
+func (x *Roster) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Roster) GetRestartWithin() *durationpb.Duration {
+	if x != nil {
+		return x.RestartWithin
+	}
+	return nil
+}
+
+type StartChangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	Custodians    []*Custodian           `protobuf:"bytes,3,rep,name=custodians,proto3" json:"custodians,omitempty"` // all of the next roster
+	NewMaster     bool                   `protobuf:"varint,4,opt,name=new_master,json=newMaster,proto3" json:"new_master,omitempty"`
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ttl           *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"` // 0: 1 hour
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartChangeRequest) Reset() {
+	*x = StartChangeRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartChangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartChangeRequest) ProtoMessage() {}
+
+func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
+func (*StartChangeRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+}
+
+func (x *StartChangeRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *StartChangeRequest) GetThreshold() uint32 {
+	if x != nil {
+		return x.Threshold
+	}
+	return 0
+}
+
+func (x *StartChangeRequest) GetCustodians() []*Custodian {
+	if x != nil {
+		return x.Custodians
+	}
+	return nil
+}
+
+func (x *StartChangeRequest) GetNewMaster() bool {
+	if x != nil {
+		return x.NewMaster
+	}
+	return false
+}
+
+func (x *StartChangeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *StartChangeRequest) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+type ConsentRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Ceremony        string                 `protobuf:"bytes,1,opt,name=ceremony,proto3" json:"ceremony,omitempty"`
+	Custodian       string                 `protobuf:"bytes,2,opt,name=custodian,proto3" json:"custodian,omitempty"`
+	RosterSignature []byte                 `protobuf:"bytes,3,opt,name=roster_signature,json=rosterSignature,proto3" json:"roster_signature,omitempty"`
+	Sealed          []byte                 `protobuf:"bytes,4,opt,name=sealed,proto3" json:"sealed,omitempty"`       // his present share; HPKE to the dealing node's exchange key
+	Signature       []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"` // custodian's, over the sealed share
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ConsentRequest) Reset() {
+	*x = ConsentRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsentRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsentRequest) ProtoMessage() {}
+
+func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
+func (*ConsentRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+}
+
+func (x *ConsentRequest) GetCeremony() string {
+	if x != nil {
+		return x.Ceremony
+	}
+	return ""
+}
+
+func (x *ConsentRequest) GetCustodian() string {
+	if x != nil {
+		return x.Custodian
+	}
+	return ""
+}
+
+func (x *ConsentRequest) GetRosterSignature() []byte {
+	if x != nil {
+		return x.RosterSignature
+	}
+	return nil
+}
+
+func (x *ConsentRequest) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *ConsentRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type RetireMasterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Generation    uint32                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`                        // the former one
+	BackupSha256  []byte                 `protobuf:"bytes,3,opt,name=backup_sha256,json=backupSha256,proto3" json:"backup_sha256,omitempty"` // of a verified backup
+	BackupIndex   uint64                 `protobuf:"varint,4,opt,name=backup_index,json=backupIndex,proto3" json:"backup_index,omitempty"`   // of that backup's state
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetireMasterRequest) Reset() {
+	*x = RetireMasterRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetireMasterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetireMasterRequest) ProtoMessage() {}
+
+func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
+func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+}
+
+func (x *RetireMasterRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RetireMasterRequest) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RetireMasterRequest) GetBackupSha256() []byte {
+	if x != nil {
+		return x.BackupSha256
+	}
+	return nil
+}
+
+func (x *RetireMasterRequest) GetBackupIndex() uint64 {
+	if x != nil {
+		return x.BackupIndex
+	}
+	return 0
+}
+
+type RetireMasterReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rotation      *Rotation              `protobuf:"bytes,1,opt,name=rotation,proto3" json:"rotation,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetireMasterReply) Reset() {
+	*x = RetireMasterReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetireMasterReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetireMasterReply) ProtoMessage() {}
+
+func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
+func (*RetireMasterReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+}
+
+func (x *RetireMasterReply) GetRotation() *Rotation {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
+}
+
+func (x *RetireMasterReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// Rotation is the way from one generation of the master to the next.
+type Rotation struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	FormerGeneration uint32                 `protobuf:"varint,1,opt,name=former_generation,json=formerGeneration,proto3" json:"former_generation,omitempty"`
+	// unseal: nodes wait for the new master. rewrap. backup: all is rewrapped, and the former master waits to be retired. erase: receipts are missing. done.
+	Step            string   `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	Versions        uint64   `protobuf:"varint,3,opt,name=versions,proto3" json:"versions,omitempty"` // of keys, to be rewrapped in all
+	VersionsLeft    uint64   `protobuf:"varint,4,opt,name=versions_left,json=versionsLeft,proto3" json:"versions_left,omitempty"`
+	NodesWaiting    []string `protobuf:"bytes,5,rep,name=nodes_waiting,json=nodesWaiting,proto3" json:"nodes_waiting,omitempty"` // for the new master
+	Receipts        []string `protobuf:"bytes,6,rep,name=receipts,proto3" json:"receipts,omitempty"`                             // nodes that have erased the former one
+	ReceiptsMissing []string `protobuf:"bytes,7,rep,name=receipts_missing,json=receiptsMissing,proto3" json:"receipts_missing,omitempty"`
+	Except          []string `protobuf:"bytes,8,rep,name=except,proto3" json:"except,omitempty"` // nodes that left without a receipt
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Rotation) Reset() {
+	*x = Rotation{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rotation) ProtoMessage() {}
+
+func (x *Rotation) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
+func (*Rotation) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+}
+
+func (x *Rotation) GetFormerGeneration() uint32 {
+	if x != nil {
+		return x.FormerGeneration
+	}
+	return 0
+}
+
+func (x *Rotation) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Rotation) GetVersions() uint64 {
+	if x != nil {
+		return x.Versions
+	}
+	return 0
+}
+
+func (x *Rotation) GetVersionsLeft() uint64 {
+	if x != nil {
+		return x.VersionsLeft
+	}
+	return 0
+}
+
+func (x *Rotation) GetNodesWaiting() []string {
+	if x != nil {
+		return x.NodesWaiting
+	}
+	return nil
+}
+
+func (x *Rotation) GetReceipts() []string {
+	if x != nil {
+		return x.Receipts
+	}
+	return nil
+}
+
+func (x *Rotation) GetReceiptsMissing() []string {
+	if x != nil {
+		return x.ReceiptsMissing
+	}
+	return nil
+}
+
+func (x *Rotation) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
+type DrillRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Custodian     string                 `protobuf:"bytes,2,opt,name=custodian,proto3" json:"custodian,omitempty"`
+	Proof         []byte                 `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"` // Schnorr, RFC 8235: a compressed point of P-384, then a scalar
+	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillRequest) Reset() {
+	*x = DrillRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillRequest) ProtoMessage() {}
+
+func (x *DrillRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
+func (*DrillRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+}
+
+func (x *DrillRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DrillRequest) GetCustodian() string {
+	if x != nil {
+		return x.Custodian
+	}
+	return ""
+}
+
+func (x *DrillRequest) GetProof() []byte {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
+func (x *DrillRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+// CustodianDrill is when a custodian last showed that he has his share.
+type CustodianDrill struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Custodian     string                 `protobuf:"bytes,1,opt,name=custodian,proto3" json:"custodian,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	Due           *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=due,proto3" json:"due,omitempty"` // of the next
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CustodianDrill) Reset() {
+	*x = CustodianDrill{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CustodianDrill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CustodianDrill) ProtoMessage() {}
+
+func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
+func (*CustodianDrill) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+}
+
+func (x *CustodianDrill) GetCustodian() string {
+	if x != nil {
+		return x.Custodian
+	}
+	return ""
+}
+
+func (x *CustodianDrill) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *CustodianDrill) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
 type StartGenesisRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -13787,7 +14370,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13799,7 +14382,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13812,7 +14395,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -13857,7 +14440,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13869,7 +14452,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13882,7 +14465,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -13939,7 +14522,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13951,7 +14534,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13964,7 +14547,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -14007,7 +14590,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14019,7 +14602,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14032,7 +14615,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -14075,7 +14658,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14087,7 +14670,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14100,7 +14683,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -14141,7 +14724,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14153,7 +14736,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14166,7 +14749,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -14195,7 +14778,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14207,7 +14790,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14220,7 +14803,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -14262,7 +14845,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14274,7 +14857,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14287,7 +14870,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -14325,7 +14908,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14337,7 +14920,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14350,7 +14933,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -14406,7 +14989,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14418,7 +15001,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14431,7 +15014,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -14467,7 +15050,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14479,7 +15062,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14492,7 +15075,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -14535,7 +15118,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14547,7 +15130,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14560,7 +15143,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -14604,7 +15187,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14616,7 +15199,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14629,7 +15212,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -14679,7 +15262,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14691,7 +15274,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14704,7 +15287,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -14748,7 +15331,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14760,7 +15343,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14773,7 +15356,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -14821,7 +15404,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14833,7 +15416,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14846,7 +15429,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -14872,7 +15455,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14884,7 +15467,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14897,7 +15480,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -14917,7 +15500,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14929,7 +15512,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14942,7 +15525,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -14969,7 +15552,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14981,7 +15564,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14994,7 +15577,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -15031,13 +15614,14 @@ type Ceremony struct {
 	Verdicts         []*ShareVerdict        `protobuf:"bytes,16,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	Unsealed         []string               `protobuf:"bytes,17,rep,name=unsealed,proto3" json:"unsealed,omitempty"`
 	Appointment      *Appointment           `protobuf:"bytes,18,opt,name=appointment,proto3" json:"appointment,omitempty"`
+	Motive           string                 `protobuf:"bytes,19,opt,name=motive,proto3" json:"motive,omitempty"` // why new shares are dealt
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15049,7 +15633,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15062,7 +15646,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *Ceremony) GetId() string {
@@ -15191,6 +15775,13 @@ func (x *Ceremony) GetAppointment() *Appointment {
 	return nil
 }
 
+func (x *Ceremony) GetMotive() string {
+	if x != nil {
+		return x.Motive
+	}
+	return ""
+}
+
 type CeremonyStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
@@ -15204,7 +15795,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15216,7 +15807,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15229,7 +15820,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -15279,7 +15870,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15291,7 +15882,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15304,7 +15895,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -15349,7 +15940,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15361,7 +15952,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15374,7 +15965,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -15429,7 +16020,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15441,7 +16032,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15454,7 +16045,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -15484,7 +16075,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15496,7 +16087,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15509,7 +16100,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -15555,7 +16146,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15567,7 +16158,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15580,7 +16171,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 type GetRostersReply struct {
@@ -15598,7 +16189,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15610,7 +16201,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15623,7 +16214,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -15670,7 +16261,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15682,7 +16273,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15695,7 +16286,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -15715,7 +16306,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15727,7 +16318,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15740,7 +16331,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -15772,7 +16363,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15784,7 +16375,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15797,7 +16388,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *NodeView) GetNode() string {
@@ -15852,7 +16443,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15864,7 +16455,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15877,7 +16468,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -15899,13 +16490,16 @@ type Master struct {
 	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	Commitments   [][]byte               `protobuf:"bytes,3,rep,name=commitments,proto3" json:"commitments,omitempty"`
+	Rotation      *Rotation              `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"` // absent: it is the first
+	Drills        []*CustodianDrill      `protobuf:"bytes,5,rep,name=drills,proto3" json:"drills,omitempty"`
+	DealtAt       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=dealt_at,json=dealtAt,proto3" json:"dealt_at,omitempty"` // when the shares came into force
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15917,7 +16511,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15930,7 +16524,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -15950,6 +16544,27 @@ func (x *Master) GetThreshold() uint32 {
 func (x *Master) GetCommitments() [][]byte {
 	if x != nil {
 		return x.Commitments
+	}
+	return nil
+}
+
+func (x *Master) GetRotation() *Rotation {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
+}
+
+func (x *Master) GetDrills() []*CustodianDrill {
+	if x != nil {
+		return x.Drills
+	}
+	return nil
+}
+
+func (x *Master) GetDealtAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DealtAt
 	}
 	return nil
 }
@@ -16477,7 +17092,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"shared_key\x18\x04 \x01(\fR\tsharedKey\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\"\x0f\n" +
-	"\rStatusRequest\"\xfc\x05\n" +
+	"\rStatusRequest\"\xff\x06\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +
@@ -16504,7 +17119,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"held_since\x18\x1c \x01(\v2\x1a.google.protobuf.TimestampR\theldSince\x12-\n" +
 	"\x12needed_datacenters\x18\x1d \x03(\tR\x11neededDatacenters\x12/\n" +
-	"\x13unsealed_datacenter\x18\x1e \x01(\tR\x12unsealedDatacenter\"\xf0\x05\n" +
+	"\x13unsealed_datacenter\x18\x1e \x01(\tR\x12unsealedDatacenter\x127\n" +
+	"\brotation\x18\x1f \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x12H\n" +
+	"\x0edrills_overdue\x18  \x03(\v2!.conclave.vault.v1.CustodianDrillR\rdrillsOverdue\"\xac\a\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -16537,7 +17154,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"diskFullIn\x12!\n" +
 	"\fdisk_trouble\x18@ \x01(\tR\vdiskTrouble\x12#\n" +
 	"\rusage_trouble\x18A \x01(\tR\fusageTrouble\x12%\n" +
-	"\x0esyslog_trouble\x18B \x01(\tR\rsyslogTrouble\"\xb3\x01\n" +
+	"\x0esyslog_trouble\x18B \x01(\tR\rsyslogTrouble\x12'\n" +
+	"\x0frestart_trouble\x18F \x01(\tR\x0erestartTrouble\x12'\n" +
+	"\x0frestart_keepers\x18G \x03(\tR\x0erestartKeepers\x12=\n" +
+	"\frestarted_at\x18H \x01(\v2\x1a.google.protobuf.TimestampR\vrestartedAt\x12)\n" +
+	"\x10rotation_trouble\x18I \x01(\tR\x0frotationTrouble\"\xb3\x01\n" +
 	"\fBackupStatus\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12/\n" +
@@ -17218,7 +17839,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fidentity_key\x18\x03 \x01(\fR\videntityKey\"M\n" +
 	"\x0fRosterSignature\x12\x1c\n" +
 	"\tcustodian\x18\x01 \x01(\tR\tcustodian\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xb2\x02\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xae\x03\n" +
 	"\x06Roster\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -17231,7 +17852,60 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bprevious\x18\x06 \x01(\fR\bprevious\x12B\n" +
 	"\n" +
 	"signatures\x18\a \x03(\v2\".conclave.vault.v1.RosterSignatureR\n" +
-	"signatures\"\xbd\x01\n" +
+	"signatures\x12\x18\n" +
+	"\adealing\x18\b \x01(\tR\adealing\x12\x1e\n" +
+	"\n" +
+	"generation\x18\t \x01(\rR\n" +
+	"generation\x12@\n" +
+	"\x0erestart_within\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\rrestartWithin\"\xf3\x01\n" +
+	"\x12StartChangeRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12<\n" +
+	"\n" +
+	"custodians\x18\x03 \x03(\v2\x1c.conclave.vault.v1.CustodianR\n" +
+	"custodians\x12\x1d\n" +
+	"\n" +
+	"new_master\x18\x04 \x01(\bR\tnewMaster\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12+\n" +
+	"\x03ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\xab\x01\n" +
+	"\x0eConsentRequest\x12\x1a\n" +
+	"\bceremony\x18\x01 \x01(\tR\bceremony\x12\x1c\n" +
+	"\tcustodian\x18\x02 \x01(\tR\tcustodian\x12)\n" +
+	"\x10roster_signature\x18\x03 \x01(\fR\x0frosterSignature\x12\x16\n" +
+	"\x06sealed\x18\x04 \x01(\fR\x06sealed\x12\x1c\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\"\x9c\x01\n" +
+	"\x13RetireMasterRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\rR\n" +
+	"generation\x12#\n" +
+	"\rbackup_sha256\x18\x03 \x01(\fR\fbackupSha256\x12!\n" +
+	"\fbackup_index\x18\x04 \x01(\x04R\vbackupIndex\"b\n" +
+	"\x11RetireMasterReply\x127\n" +
+	"\brotation\x18\x01 \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x90\x02\n" +
+	"\bRotation\x12+\n" +
+	"\x11former_generation\x18\x01 \x01(\rR\x10formerGeneration\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\tR\x04step\x12\x1a\n" +
+	"\bversions\x18\x03 \x01(\x04R\bversions\x12#\n" +
+	"\rversions_left\x18\x04 \x01(\x04R\fversionsLeft\x12#\n" +
+	"\rnodes_waiting\x18\x05 \x03(\tR\fnodesWaiting\x12\x1a\n" +
+	"\breceipts\x18\x06 \x03(\tR\breceipts\x12)\n" +
+	"\x10receipts_missing\x18\a \x03(\tR\x0freceiptsMissing\x12\x16\n" +
+	"\x06except\x18\b \x03(\tR\x06except\"\x7f\n" +
+	"\fDrillRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
+	"\tcustodian\x18\x02 \x01(\tR\tcustodian\x12\x14\n" +
+	"\x05proof\x18\x03 \x01(\fR\x05proof\x12\x1c\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"\x88\x01\n" +
+	"\x0eCustodianDrill\x12\x1c\n" +
+	"\tcustodian\x18\x01 \x01(\tR\tcustodian\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12,\n" +
+	"\x03due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\"\xbd\x01\n" +
 	"\x13StartGenesisRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
@@ -17336,7 +18010,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"^\n" +
 	"\rCeremonyReply\x127\n" +
 	"\bceremony\x18\x01 \x01(\v2\x1b.conclave.vault.v1.CeremonyR\bceremony\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x83\x06\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x9b\x06\n" +
 	"\bCeremony\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\apurpose\x18\x02 \x01(\tR\apurpose\x12\x14\n" +
@@ -17359,7 +18033,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04deal\x18\x0f \x01(\v2\x17.conclave.vault.v1.DealR\x04deal\x12;\n" +
 	"\bverdicts\x18\x10 \x03(\v2\x1f.conclave.vault.v1.ShareVerdictR\bverdicts\x12\x1a\n" +
 	"\bunsealed\x18\x11 \x03(\tR\bunsealed\x12@\n" +
-	"\vappointment\x18\x12 \x01(\v2\x1e.conclave.vault.v1.AppointmentR\vappointment\"\x92\x01\n" +
+	"\vappointment\x18\x12 \x01(\v2\x1e.conclave.vault.v1.AppointmentR\vappointment\x12\x16\n" +
+	"\x06motive\x18\x13 \x01(\tR\x06motive\"\x92\x01\n" +
 	"\fCeremonyStep\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x10\n" +
@@ -17418,13 +18093,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"ViewMember\x121\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.conclave.vault.v1.RosterNodeR\x04node\x12\x18\n" +
-	"\aleaving\x18\x02 \x01(\bR\aleaving\"h\n" +
+	"\aleaving\x18\x02 \x01(\bR\aleaving\"\x93\x02\n" +
 	"\x06Master\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
 	"generation\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12 \n" +
-	"\vcommitments\x18\x03 \x03(\fR\vcommitments*\xf3\x01\n" +
+	"\vcommitments\x18\x03 \x03(\fR\vcommitments\x127\n" +
+	"\brotation\x18\x04 \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x129\n" +
+	"\x06drills\x18\x05 \x03(\v2!.conclave.vault.v1.CustodianDrillR\x06drills\x125\n" +
+	"\bdealt_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\adealtAt*\xf3\x01\n" +
 	"\tKeyAction\x12\x1a\n" +
 	"\x16KEY_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KEY_ACTION_SUSPEND\x10\x01\x12\x15\n" +
@@ -17543,7 +18221,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rGetCheckpoint\x12'.conclave.vault.v1.GetCheckpointRequest\x1a\".conclave.vault.v1.CheckpointReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/log/checkpoint\x12v\n" +
 	"\bProveKey\x12\".conclave.vault.v1.ProveKeyRequest\x1a .conclave.vault.v1.ProveKeyReply\"$\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/keys/{name=**}:proof\x12g\n" +
 	"\x05Watch\x12\x1f.conclave.vault.v1.WatchRequest\x1a\x1d.conclave.vault.v1.WatchReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/events:watch0\x01\x12f\n" +
-	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\xb4\v\n" +
+	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\x88\x0e\n" +
 	"\n" +
 	"Ceremonies\x12X\n" +
 	"\fStartGenesis\x12&.conclave.vault.v1.StartGenesisRequest\x1a .conclave.vault.v1.CeremonyReply\x12Z\n" +
@@ -17557,7 +18235,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"SignRoster\x12$.conclave.vault.v1.SignRosterRequest\x1a .conclave.vault.v1.CeremonyReply\x12`\n" +
 	"\x10StartAppointment\x12*.conclave.vault.v1.StartAppointmentRequest\x1a .conclave.vault.v1.CeremonyReply\x12^\n" +
-	"\x0fSignAppointment\x12).conclave.vault.v1.SignAppointmentRequest\x1a .conclave.vault.v1.CeremonyReply\x12p\n" +
+	"\x0fSignAppointment\x12).conclave.vault.v1.SignAppointmentRequest\x1a .conclave.vault.v1.CeremonyReply\x12V\n" +
+	"\vStartChange\x12%.conclave.vault.v1.StartChangeRequest\x1a .conclave.vault.v1.CeremonyReply\x12N\n" +
+	"\aConsent\x12!.conclave.vault.v1.ConsentRequest\x1a .conclave.vault.v1.CeremonyReply\x12\\\n" +
+	"\fRetireMaster\x12&.conclave.vault.v1.RetireMasterRequest\x1a$.conclave.vault.v1.RetireMasterReply\x12L\n" +
+	"\x05Drill\x12\x1f.conclave.vault.v1.DrillRequest\x1a\".conclave.vault.v1.GetRostersReply\x12p\n" +
 	"\vGetCeremony\x12%.conclave.vault.v1.GetCeremonyRequest\x1a .conclave.vault.v1.CeremonyReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/ceremony\x12~\n" +
 	"\x0eListCeremonies\x12(.conclave.vault.v1.ListCeremoniesRequest\x1a&.conclave.vault.v1.ListCeremoniesReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/ceremonies\x12o\n" +
 	"\n" +
@@ -17577,7 +18259,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 216)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 223)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                   // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                  // 1: conclave.vault.v1.NodeAction
@@ -17760,109 +18442,116 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*RosterNode)(nil),               // 178: conclave.vault.v1.RosterNode
 	(*RosterSignature)(nil),          // 179: conclave.vault.v1.RosterSignature
 	(*Roster)(nil),                   // 180: conclave.vault.v1.Roster
-	(*StartGenesisRequest)(nil),      // 181: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),     // 182: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),     // 183: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),  // 184: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),       // 185: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),          // 186: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),       // 187: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),         // 188: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),              // 189: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),     // 190: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),       // 191: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),        // 192: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),  // 193: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),   // 194: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),              // 195: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),       // 196: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),    // 197: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),      // 198: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),            // 199: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                 // 200: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),             // 201: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),        // 202: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                     // 203: conclave.vault.v1.Deal
-	(*SealedShare)(nil),              // 204: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),             // 205: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),        // 206: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),          // 207: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),          // 208: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),            // 209: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                 // 210: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),               // 211: conclave.vault.v1.ViewMember
-	(*Master)(nil),                   // 212: conclave.vault.v1.Master
-	nil,                              // 213: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                              // 214: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                              // 215: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                              // 216: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                              // 217: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),    // 218: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 219: google.protobuf.Duration
+	(*StartChangeRequest)(nil),       // 181: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),           // 182: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),      // 183: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),        // 184: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                 // 185: conclave.vault.v1.Rotation
+	(*DrillRequest)(nil),             // 186: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),           // 187: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),      // 188: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),     // 189: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),     // 190: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),  // 191: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),       // 192: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),          // 193: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),       // 194: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),         // 195: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),              // 196: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),     // 197: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),       // 198: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),        // 199: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),  // 200: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),   // 201: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),              // 202: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),       // 203: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),    // 204: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),      // 205: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),            // 206: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                 // 207: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),             // 208: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),        // 209: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                     // 210: conclave.vault.v1.Deal
+	(*SealedShare)(nil),              // 211: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),             // 212: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),        // 213: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),          // 214: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),          // 215: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),            // 216: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                 // 217: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),               // 218: conclave.vault.v1.ViewMember
+	(*Master)(nil),                   // 219: conclave.vault.v1.Master
+	nil,                              // 220: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                              // 221: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                              // 222: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                              // 223: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                              // 224: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),    // 225: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 226: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	218, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	218, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	225, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	225, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	16,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	219, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	218, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	226, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	225, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
 	20,  // 7: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	218, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	225, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	2,   // 9: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	16,  // 10: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	16,  // 11: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	218, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	218, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	219, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	225, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	225, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	226, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 15: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	218, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	219, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	225, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	226, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	20,  // 18: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	19,  // 19: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 20: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	218, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	225, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	21,  // 22: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	43,  // 23: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	16,  // 24: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	23,  // 25: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	218, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	219, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	218, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	218, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	218, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	218, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	218, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	218, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	218, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	218, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	218, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	218, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	225, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	226, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	225, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	225, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	225, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	225, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	225, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	225, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	225, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	225, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	225, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	225, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	28,  // 38: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	218, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	218, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	218, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	218, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	219, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	225, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	225, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	225, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	225, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	226, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	22,  // 44: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	24,  // 45: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	218, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	218, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	225, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	225, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	22,  // 48: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	218, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	218, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	225, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	225, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	29,  // 51: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	218, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	219, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	219, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	219, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	225, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	226, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	226, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	226, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	31,  // 56: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	219, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	226, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	32,  // 58: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	219, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	218, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	219, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	226, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	225, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	226, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	30,  // 62: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	30,  // 63: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	30,  // 64: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -17870,330 +18559,350 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	30,  // 66: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
 	42,  // 67: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	42,  // 68: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	213, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	214, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	215, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	216, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	220, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	221, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	222, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	223, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	69,  // 73: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	218, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	218, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	70,  // 76: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	219, // 77: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	218, // 78: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	219, // 79: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	218, // 80: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	218, // 81: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	77,  // 82: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	218, // 83: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	79,  // 84: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	78,  // 85: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	219, // 86: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	218, // 87: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	219, // 88: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	97,  // 89: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	218, // 90: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	97,  // 91: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	219, // 92: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	219, // 93: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	96,  // 94: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	96,  // 95: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	218, // 96: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	218, // 97: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	218, // 98: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	219, // 99: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	218, // 100: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	218, // 101: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	218, // 102: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	219, // 103: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	99,  // 104: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	147, // 105: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	218, // 106: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	98,  // 107: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	98,  // 108: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 109: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 110: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	219, // 111: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	218, // 112: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	218, // 113: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	218, // 114: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	110, // 115: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	110, // 116: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	218, // 117: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	110, // 118: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	114, // 119: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	219, // 120: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	121, // 121: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	218, // 122: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	217, // 123: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	126, // 124: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	218, // 125: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	111, // 126: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	38,  // 127: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	15,  // 128: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	129, // 129: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	32,  // 130: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	167, // 131: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	218, // 132: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	32,  // 133: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	133, // 134: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	138, // 135: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	138, // 136: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	218, // 137: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	139, // 138: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	140, // 139: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	218, // 140: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	218, // 141: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	146, // 142: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	218, // 143: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 144: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	96,  // 145: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	218, // 146: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	161, // 147: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	218, // 148: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	218, // 149: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	161, // 150: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	218, // 151: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	164, // 152: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	218, // 153: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	168, // 154: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	167, // 155: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	218, // 156: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	171, // 157: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	173, // 158: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	176, // 159: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	177, // 160: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	178, // 161: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	179, // 162: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	177, // 163: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	219, // 164: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	186, // 165: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	189, // 166: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	200, // 167: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	180, // 168: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	219, // 169: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	97,  // 170: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	179, // 171: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	200, // 172: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	200, // 173: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	218, // 174: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	218, // 175: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	218, // 176: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	180, // 177: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	201, // 178: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	202, // 179: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	203, // 180: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	205, // 181: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	195, // 182: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	218, // 183: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	204, // 184: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	218, // 185: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	180, // 186: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	212, // 187: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	178, // 188: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	210, // 189: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	211, // 190: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	178, // 191: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	3,   // 192: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 193: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	10,  // 194: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 195: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 196: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	17,  // 197: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	44,  // 198: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	25,  // 199: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	26,  // 200: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	14,  // 201: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	15,  // 202: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 203: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 204: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 205: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	33,  // 206: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	34,  // 207: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	36,  // 208: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	38,  // 209: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	39,  // 210: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	40,  // 211: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	46,  // 212: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	48,  // 213: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	50,  // 214: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	52,  // 215: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	53,  // 216: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	55,  // 217: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	59,  // 218: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	57,  // 219: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	61,  // 220: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	63,  // 221: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	65,  // 222: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 223: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	75,  // 224: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	80,  // 225: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	82,  // 226: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	87,  // 227: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	88,  // 228: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	90,  // 229: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	91,  // 230: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	92,  // 231: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	94,  // 232: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	100, // 233: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	101, // 234: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	102, // 235: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	103, // 236: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	84,  // 237: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	85,  // 238: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	109, // 239: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	105, // 240: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	71,  // 241: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	107, // 242: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	73,  // 243: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	111, // 244: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	112, // 245: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	112, // 246: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	116, // 247: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	117, // 248: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	118, // 249: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	119, // 250: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	122, // 251: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	124, // 252: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	127, // 253: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	130, // 254: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	131, // 255: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	134, // 256: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	136, // 257: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	141, // 258: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	142, // 259: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	143, // 260: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	143, // 261: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	144, // 262: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	148, // 263: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	150, // 264: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	152, // 265: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	154, // 266: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	156, // 267: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	159, // 268: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	162, // 269: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	169, // 270: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	172, // 271: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	174, // 272: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	157, // 273: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	165, // 274: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	181, // 275: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	182, // 276: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	183, // 277: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	184, // 278: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	185, // 279: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	187, // 280: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	190, // 281: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	191, // 282: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	192, // 283: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	193, // 284: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	194, // 285: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	196, // 286: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	197, // 287: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	206, // 288: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	208, // 289: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	18,  // 290: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 291: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 292: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	160, // 293: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	18,  // 294: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 295: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 296: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	18,  // 297: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	27,  // 298: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	18,  // 299: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 300: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 301: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	18,  // 302: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 303: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 304: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	35,  // 305: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	37,  // 306: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	35,  // 307: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	27,  // 308: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	41,  // 309: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	47,  // 310: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	49,  // 311: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	51,  // 312: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	49,  // 313: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	54,  // 314: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	56,  // 315: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	60,  // 316: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	58,  // 317: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	62,  // 318: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	64,  // 319: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	66,  // 320: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 321: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	76,  // 322: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	81,  // 323: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	83,  // 324: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	27,  // 325: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	89,  // 326: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	93,  // 327: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 328: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 329: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	95,  // 330: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	27,  // 331: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 332: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 333: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	104, // 334: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	86,  // 335: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	86,  // 336: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	27,  // 337: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	106, // 338: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	72,  // 339: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	108, // 340: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	74,  // 341: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	113, // 342: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	113, // 343: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	115, // 344: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	27,  // 345: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	27,  // 346: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	27,  // 347: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	120, // 348: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	123, // 349: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	125, // 350: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	128, // 351: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	27,  // 352: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	132, // 353: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	135, // 354: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	137, // 355: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	137, // 356: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	137, // 357: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	27,  // 358: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	27,  // 359: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	145, // 360: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	149, // 361: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	151, // 362: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	153, // 363: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	155, // 364: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	27,  // 365: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	160, // 366: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	163, // 367: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	170, // 368: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	173, // 369: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	175, // 370: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	158, // 371: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	166, // 372: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	199, // 373: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 374: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 375: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 376: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 377: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	188, // 378: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	199, // 379: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 380: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 381: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 382: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 383: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	199, // 384: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	198, // 385: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	207, // 386: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	209, // 387: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	290, // [290:388] is the sub-list for method output_type
-	192, // [192:290] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	192, // [192:192] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	225, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	225, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	185, // 76: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	187, // 77: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	70,  // 78: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	226, // 79: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	225, // 80: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	225, // 81: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	226, // 82: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	225, // 83: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	225, // 84: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	77,  // 85: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	225, // 86: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	79,  // 87: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	78,  // 88: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	226, // 89: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	225, // 90: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	226, // 91: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	97,  // 92: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	225, // 93: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	97,  // 94: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	226, // 95: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	226, // 96: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	96,  // 97: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	96,  // 98: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	225, // 99: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	225, // 100: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	225, // 101: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	226, // 102: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	225, // 103: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	225, // 104: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	225, // 105: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	226, // 106: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	99,  // 107: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	147, // 108: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	225, // 109: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	98,  // 110: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	98,  // 111: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 112: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 113: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	226, // 114: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	225, // 115: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	225, // 116: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	225, // 117: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	110, // 118: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	110, // 119: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	225, // 120: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	110, // 121: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	114, // 122: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	226, // 123: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	121, // 124: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	225, // 125: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	224, // 126: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	126, // 127: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	225, // 128: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	111, // 129: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	38,  // 130: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	15,  // 131: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	129, // 132: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	32,  // 133: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	167, // 134: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	225, // 135: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	32,  // 136: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	133, // 137: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	138, // 138: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	138, // 139: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	225, // 140: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	139, // 141: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	140, // 142: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	225, // 143: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	225, // 144: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	146, // 145: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	225, // 146: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 147: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	96,  // 148: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	225, // 149: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	161, // 150: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	225, // 151: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	225, // 152: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	161, // 153: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	225, // 154: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	164, // 155: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	225, // 156: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	168, // 157: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	167, // 158: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	225, // 159: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	171, // 160: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	173, // 161: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	176, // 162: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	177, // 163: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	178, // 164: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	179, // 165: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	226, // 166: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	177, // 167: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	226, // 168: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	185, // 169: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	225, // 170: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	225, // 171: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	177, // 172: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	226, // 173: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	193, // 174: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	196, // 175: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	207, // 176: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	180, // 177: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	226, // 178: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	97,  // 179: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	179, // 180: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	207, // 181: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	207, // 182: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	225, // 183: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	225, // 184: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	225, // 185: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	180, // 186: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	208, // 187: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	209, // 188: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	210, // 189: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	212, // 190: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	202, // 191: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	225, // 192: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	211, // 193: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	225, // 194: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	180, // 195: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	219, // 196: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	178, // 197: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	217, // 198: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	218, // 199: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	178, // 200: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	185, // 201: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	187, // 202: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	225, // 203: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 204: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 205: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	10,  // 206: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 207: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 208: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	17,  // 209: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	44,  // 210: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	25,  // 211: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	26,  // 212: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	14,  // 213: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	15,  // 214: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 215: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 216: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 217: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	33,  // 218: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	34,  // 219: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	36,  // 220: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	38,  // 221: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	39,  // 222: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	40,  // 223: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	46,  // 224: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	48,  // 225: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	50,  // 226: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	52,  // 227: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	53,  // 228: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	55,  // 229: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	59,  // 230: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	57,  // 231: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	61,  // 232: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	63,  // 233: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	65,  // 234: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 235: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	75,  // 236: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	80,  // 237: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	82,  // 238: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	87,  // 239: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	88,  // 240: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	90,  // 241: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	91,  // 242: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	92,  // 243: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	94,  // 244: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	100, // 245: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	101, // 246: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	102, // 247: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	103, // 248: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	84,  // 249: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	85,  // 250: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	109, // 251: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	105, // 252: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	71,  // 253: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	107, // 254: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	73,  // 255: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	111, // 256: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	112, // 257: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	112, // 258: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	116, // 259: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	117, // 260: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	118, // 261: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	119, // 262: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	122, // 263: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	124, // 264: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	127, // 265: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	130, // 266: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	131, // 267: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	134, // 268: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	136, // 269: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	141, // 270: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	142, // 271: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	143, // 272: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	143, // 273: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	144, // 274: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	148, // 275: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	150, // 276: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	152, // 277: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	154, // 278: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	156, // 279: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	159, // 280: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	162, // 281: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	169, // 282: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	172, // 283: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	174, // 284: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	157, // 285: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	165, // 286: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	188, // 287: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	189, // 288: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	190, // 289: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	191, // 290: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	192, // 291: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	194, // 292: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	197, // 293: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	198, // 294: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	199, // 295: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	200, // 296: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	201, // 297: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	181, // 298: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	182, // 299: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	183, // 300: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	186, // 301: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	203, // 302: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	204, // 303: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	213, // 304: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	215, // 305: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	18,  // 306: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 307: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 308: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	160, // 309: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	18,  // 310: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 311: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 312: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	18,  // 313: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	27,  // 314: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	18,  // 315: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 316: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 317: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	18,  // 318: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 319: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 320: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	35,  // 321: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	37,  // 322: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	35,  // 323: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	27,  // 324: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	41,  // 325: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	47,  // 326: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	49,  // 327: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	51,  // 328: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	49,  // 329: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	54,  // 330: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	56,  // 331: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	60,  // 332: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	58,  // 333: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	62,  // 334: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	64,  // 335: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	66,  // 336: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 337: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	76,  // 338: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	81,  // 339: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	83,  // 340: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	27,  // 341: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	89,  // 342: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	93,  // 343: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 344: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 345: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	95,  // 346: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	27,  // 347: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 348: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 349: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	104, // 350: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	86,  // 351: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	86,  // 352: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	27,  // 353: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	106, // 354: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	72,  // 355: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	108, // 356: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	74,  // 357: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	113, // 358: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	113, // 359: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	115, // 360: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	27,  // 361: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 362: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 363: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	120, // 364: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	123, // 365: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	125, // 366: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	128, // 367: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	27,  // 368: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	132, // 369: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	135, // 370: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	137, // 371: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 372: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 373: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	27,  // 374: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	27,  // 375: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	145, // 376: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	149, // 377: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	151, // 378: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	153, // 379: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	155, // 380: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	27,  // 381: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	160, // 382: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	163, // 383: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	170, // 384: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	173, // 385: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	175, // 386: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	158, // 387: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	166, // 388: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	206, // 389: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 390: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 391: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 392: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 393: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	195, // 394: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	206, // 395: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 396: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 397: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 398: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 399: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 400: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	206, // 401: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	184, // 402: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	214, // 403: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	206, // 404: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	205, // 405: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	214, // 406: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	216, // 407: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	306, // [306:408] is the sub-list for method output_type
+	204, // [204:306] is the sub-list for method input_type
+	204, // [204:204] is the sub-list for extension type_name
+	204, // [204:204] is the sub-list for extension extendee
+	0,   // [0:204] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -18217,7 +18926,7 @@ func file_transport_vaultpb_vault_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   216,
+			NumMessages:   223,
 			NumExtensions: 0,
 			NumServices:   9,
 		},

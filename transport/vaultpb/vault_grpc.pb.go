@@ -3933,6 +3933,10 @@ const (
 	Ceremonies_SignRoster_FullMethodName       = "/conclave.vault.v1.Ceremonies/SignRoster"
 	Ceremonies_StartAppointment_FullMethodName = "/conclave.vault.v1.Ceremonies/StartAppointment"
 	Ceremonies_SignAppointment_FullMethodName  = "/conclave.vault.v1.Ceremonies/SignAppointment"
+	Ceremonies_StartChange_FullMethodName      = "/conclave.vault.v1.Ceremonies/StartChange"
+	Ceremonies_Consent_FullMethodName          = "/conclave.vault.v1.Ceremonies/Consent"
+	Ceremonies_RetireMaster_FullMethodName     = "/conclave.vault.v1.Ceremonies/RetireMaster"
+	Ceremonies_Drill_FullMethodName            = "/conclave.vault.v1.Ceremonies/Drill"
 	Ceremonies_GetCeremony_FullMethodName      = "/conclave.vault.v1.Ceremonies/GetCeremony"
 	Ceremonies_ListCeremonies_FullMethodName   = "/conclave.vault.v1.Ceremonies/ListCeremonies"
 	Ceremonies_GetRosters_FullMethodName       = "/conclave.vault.v1.Ceremonies/GetRosters"
@@ -3967,6 +3971,14 @@ type CeremoniesClient interface {
 	StartAppointment(ctx context.Context, in *StartAppointmentRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// SignAppointment brings a custodian's signature under the appointment of an administrator.
 	SignAppointment(ctx context.Context, in *SignAppointmentRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
+	// StartChange opens a ceremony that deals new shares: to other custodians, or of a new master.
+	StartChange(ctx context.Context, in *StartChangeRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
+	// Consent brings a present custodian's signature under that, and his share, encrypted to the node that deals.
+	Consent(ctx context.Context, in *ConsentRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
+	// RetireMaster has every node erase the former master, once all keys are rewrapped and a backup has them.
+	RetireMaster(ctx context.Context, in *RetireMasterRequest, opts ...grpc.CallOption) (*RetireMasterReply, error)
+	// Drill brings a custodian's proof that he has his share.
+	Drill(ctx context.Context, in *DrillRequest, opts ...grpc.CallOption) (*GetRostersReply, error)
 	// GetCeremony shows a ceremony: the one with an id, or the latest of a purpose.
 	GetCeremony(ctx context.Context, in *GetCeremonyRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// ListCeremonies returns the last ones, the oldest first. Of rosters and of appointments each custodian may have one open.
@@ -4095,6 +4107,46 @@ func (c *ceremoniesClient) SignAppointment(ctx context.Context, in *SignAppointm
 	return out, nil
 }
 
+func (c *ceremoniesClient) StartChange(ctx context.Context, in *StartChangeRequest, opts ...grpc.CallOption) (*CeremonyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CeremonyReply)
+	err := c.cc.Invoke(ctx, Ceremonies_StartChange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *ceremoniesClient) Consent(ctx context.Context, in *ConsentRequest, opts ...grpc.CallOption) (*CeremonyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CeremonyReply)
+	err := c.cc.Invoke(ctx, Ceremonies_Consent_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *ceremoniesClient) RetireMaster(ctx context.Context, in *RetireMasterRequest, opts ...grpc.CallOption) (*RetireMasterReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetireMasterReply)
+	err := c.cc.Invoke(ctx, Ceremonies_RetireMaster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *ceremoniesClient) Drill(ctx context.Context, in *DrillRequest, opts ...grpc.CallOption) (*GetRostersReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRostersReply)
+	err := c.cc.Invoke(ctx, Ceremonies_Drill_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *ceremoniesClient) GetCeremony(ctx context.Context, in *GetCeremonyRequest, opts ...grpc.CallOption) (*CeremonyReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CeremonyReply)
@@ -4163,6 +4215,14 @@ type CeremoniesServer interface {
 	StartAppointment(context.Context, *StartAppointmentRequest) (*CeremonyReply, error)
 	// SignAppointment brings a custodian's signature under the appointment of an administrator.
 	SignAppointment(context.Context, *SignAppointmentRequest) (*CeremonyReply, error)
+	// StartChange opens a ceremony that deals new shares: to other custodians, or of a new master.
+	StartChange(context.Context, *StartChangeRequest) (*CeremonyReply, error)
+	// Consent brings a present custodian's signature under that, and his share, encrypted to the node that deals.
+	Consent(context.Context, *ConsentRequest) (*CeremonyReply, error)
+	// RetireMaster has every node erase the former master, once all keys are rewrapped and a backup has them.
+	RetireMaster(context.Context, *RetireMasterRequest) (*RetireMasterReply, error)
+	// Drill brings a custodian's proof that he has his share.
+	Drill(context.Context, *DrillRequest) (*GetRostersReply, error)
 	// GetCeremony shows a ceremony: the one with an id, or the latest of a purpose.
 	GetCeremony(context.Context, *GetCeremonyRequest) (*CeremonyReply, error)
 	// ListCeremonies returns the last ones, the oldest first. Of rosters and of appointments each custodian may have one open.
@@ -4213,6 +4273,18 @@ func (UnimplementedCeremoniesServer) StartAppointment(context.Context, *StartApp
 }
 func (UnimplementedCeremoniesServer) SignAppointment(context.Context, *SignAppointmentRequest) (*CeremonyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignAppointment not implemented")
+}
+func (UnimplementedCeremoniesServer) StartChange(context.Context, *StartChangeRequest) (*CeremonyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartChange not implemented")
+}
+func (UnimplementedCeremoniesServer) Consent(context.Context, *ConsentRequest) (*CeremonyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Consent not implemented")
+}
+func (UnimplementedCeremoniesServer) RetireMaster(context.Context, *RetireMasterRequest) (*RetireMasterReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RetireMaster not implemented")
+}
+func (UnimplementedCeremoniesServer) Drill(context.Context, *DrillRequest) (*GetRostersReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Drill not implemented")
 }
 func (UnimplementedCeremoniesServer) GetCeremony(context.Context, *GetCeremonyRequest) (*CeremonyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetCeremony not implemented")
@@ -4445,6 +4517,78 @@ func _Ceremonies_SignAppointment_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Ceremonies_StartChange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartChangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).StartChange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_StartChange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).StartChange(ctx, req.(*StartChangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ceremonies_Consent_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConsentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).Consent(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_Consent_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).Consent(ctx, req.(*ConsentRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ceremonies_RetireMaster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetireMasterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).RetireMaster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_RetireMaster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).RetireMaster(ctx, req.(*RetireMasterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ceremonies_Drill_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrillRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).Drill(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_Drill_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).Drill(ctx, req.(*DrillRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Ceremonies_GetCeremony_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetCeremonyRequest)
 	if err := dec(in); err != nil {
@@ -4567,6 +4711,22 @@ var Ceremonies_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignAppointment",
 			Handler:    _Ceremonies_SignAppointment_Handler,
+		},
+		{
+			MethodName: "StartChange",
+			Handler:    _Ceremonies_StartChange_Handler,
+		},
+		{
+			MethodName: "Consent",
+			Handler:    _Ceremonies_Consent_Handler,
+		},
+		{
+			MethodName: "RetireMaster",
+			Handler:    _Ceremonies_RetireMaster_Handler,
+		},
+		{
+			MethodName: "Drill",
+			Handler:    _Ceremonies_Drill_Handler,
 		},
 		{
 			MethodName: "GetCeremony",

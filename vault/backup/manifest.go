@@ -87,6 +87,9 @@ type rosterText struct {
 	Custodians []custodianText `json:"custodians"`
 	Nodes      []nodeText      `json:"nodes"`
 	Signatures []signatureText `json:"signatures"`
+	Dealing    fsm.CeremonyID  `json:"dealing,omitempty"`
+	Generation uint32          `json:"generation,omitempty"`
+	Restart    time.Duration   `json:"restart_within_ns,omitempty"`
 }
 
 type custodianText struct {
@@ -123,7 +126,7 @@ func (m Manifest) encode() ([]byte, error) {
 			return rosterText{
 				r.Version, r.Threshold, each(r.Custodians, func(c fsm.Custodian) custodianText { return custodianText(c) }),
 				each(r.Nodes, func(n fsm.RosterNode) nodeText { return nodeText(n) }),
-				each(r.Signatures, func(s fsm.RosterSignature) signatureText { return signatureText(s) }),
+				each(r.Signatures, func(s fsm.RosterSignature) signatureText { return signatureText(s) }), r.Dealing, r.Generation, r.Restart,
 			}
 		}),
 	}
@@ -154,6 +157,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 			ClusterID: t.Cluster, Version: r.Version, Threshold: r.Threshold, Custodians: each(r.Custodians, func(c custodianText) fsm.Custodian { return fsm.Custodian(c) }),
 			Nodes:      each(r.Nodes, func(n nodeText) fsm.RosterNode { return fsm.RosterNode(n) }),
 			Signatures: each(r.Signatures, func(s signatureText) fsm.RosterSignature { return fsm.RosterSignature(s) }),
+			Dealing:    r.Dealing, Generation: r.Generation, Restart: r.Restart,
 		}
 		if n := len(m.Rosters); n > 0 {
 			next.Previous = fsm.RosterHash(m.Rosters[n-1])
@@ -163,7 +167,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 	if err := fsm.VerifyRosterChain(m.Rosters); err != nil {
 		return Manifest{}, fmt.Errorf("%w: its custodians: %w", ErrBackup, err)
 	}
-	if m.Master.Generation == 0 || m.Master.Threshold != m.Roster().Threshold {
+	if m.Master.Generation != max(m.Roster().Generation, 1) || m.Master.Threshold != m.Roster().Threshold {
 		return Manifest{}, fmt.Errorf("%w: its master and its custodians do not fit together", ErrBackup)
 	}
 	return m, nil

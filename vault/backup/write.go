@@ -117,6 +117,7 @@ func (s Source) write(w io.Writer, since uint64, contents map[string]func(io.Wri
 
 func (s Source) manifest(signer note.Signer) (Manifest, error) {
 	master, mastered := s.State.Master()
+	master.Rotation, master.Drills = nil, nil // they are in the state, and nobody needs them to open it
 	if !mastered {
 		return Manifest{}, ErrNoMaster
 	}

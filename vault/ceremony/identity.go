@@ -2,7 +2,9 @@ package ceremony
 
 import (
 	"crypto/ed25519"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -63,7 +65,8 @@ func (p Pin) agreed(chain []fsm.Roster) bool {
 type StoredShare struct {
 	ClusterID  string
 	Generation uint32
-	Ceremony   fsm.CeremonyID // the genesis that dealt it
+	Ceremony   fsm.CeremonyID // that dealt it
+	Version    uint32         // of that ceremony's roster; 0 for a genesis
 	Roster     [32]byte       // hash of the roster it was dealt under
 	Sealed     []byte
 }
@@ -72,8 +75,9 @@ func (s StoredShare) info(who fsm.CustodianName) Info {
 	return Info{ClusterID: s.ClusterID, Ceremony: s.Ceremony, Custodian: who}
 }
 
-func (s StoredShare) isFor(clusterID string, generation uint32) bool {
-	return s.ClusterID == clusterID && s.Generation == generation
+// OpensFor reports whether the share may be that for a roster. A later roster names its ceremony; of a genesis it is the share that was stored last.
+func (s StoredShare) OpensFor(r fsm.Roster) bool {
+	return s.ClusterID == r.ClusterID && (s.Ceremony == r.Dealing || r.Dealing == "" && s.Version == 0)
 }
 
 // NewIdentity makes an identity with fresh keys of the system's generator.
@@ -243,7 +247,7 @@ func (i *Identity) CheckRoot(clusterID string, chain []fsm.Roster) error {
 }
 
 // StoreShare keeps a share, after opening it once to see that it is this custodian's. Shares of an aborted genesis stay until the
-// cluster is pinned; then another share for the same cluster and generation is refused. Storing the same one again is not an
+// cluster is pinned; then another share of a genesis is refused. Later ones are added, since old backups need old shares. Storing the same one again is not an
 // error. ErrOpen, ErrShareHeld.
 func (i *Identity) StoreShare(s StoredShare) error {
 	share, err := i.OpenShare(s.Sealed, s.info(i.name))
@@ -252,33 +256,57 @@ func (i *Identity) StoreShare(s StoredShare) error {
 	}
 	share.Wipe()
 	kept := slices.DeleteFunc(slices.Clone(i.shares), func(old StoredShare) bool {
-		return old.isFor(s.ClusterID, s.Generation) && old.Ceremony == s.Ceremony
+		return old.ClusterID == s.ClusterID && old.Ceremony == s.Ceremony
 	})
 	_, pinned := i.Pinned(s.ClusterID)
-	if held, ok := i.latest(s.ClusterID, s.Generation); ok && pinned && held.Ceremony != s.Ceremony {
+	if held, ok := i.latest(fsm.Roster{ClusterID: s.ClusterID}); ok && s.Version == 0 && pinned && held.Ceremony != s.Ceremony {
 		return fmt.Errorf("%w: cluster %s, generation %d", ErrShareHeld, s.ClusterID, s.Generation)
 	}
 	if s.Generation == 0 || len(kept) >= maxShares {
-		return fmt.Errorf("%w: generation 0, or more than %d shares", ErrIdentity, maxShares)
+		return fmt.Errorf("%w: generation 0, or more than %d shares; drop old ones with: conclave ceremony forget", ErrIdentity, maxShares)
 	}
 	s.Sealed = slices.Clone(s.Sealed)
 	i.shares = append(kept, s)
 	return nil
 }
 
-// Share opens the share for a cluster and generation; if several ceremonies dealt one, that of the last. ErrNoShare, ErrOpen. The
-// caller wipes it.
-func (i *Identity) Share(clusterID string, generation uint32) (Share, error) {
-	s, ok := i.latest(clusterID, generation)
+// Share opens the share that belongs to a roster. ErrNoShare, ErrOpen. The caller wipes it.
+func (i *Identity) Share(r fsm.Roster) (Share, error) {
+	s, ok := i.latest(r)
 	if !ok {
-		return Share{}, fmt.Errorf("%w: custodian %s, cluster %s, generation %d", ErrNoShare, i.name, clusterID, generation)
+		return Share{}, fmt.Errorf("%w: custodian %s, cluster %s, generation %d", ErrNoShare, i.name, r.ClusterID, max(r.Generation, 1))
 	}
 	return i.OpenShare(s.Sealed, s.info(i.name))
 }
 
-func (i *Identity) latest(clusterID string, generation uint32) (StoredShare, bool) {
+// Outdated are the cluster's shares from before those of a roster, and of ceremonies that came to nothing until then.
+func (i *Identity) Outdated(r fsm.Roster) []StoredShare {
+	kept, _ := i.latest(r)
+	return slices.DeleteFunc(i.Shares(), func(s StoredShare) bool {
+		return s.ClusterID != r.ClusterID || s.Ceremony == kept.Ceremony || s.Version > r.Version
+	})
+}
+
+// Forget drops them.
+func (i *Identity) Forget(r fsm.Roster) {
+	for _, old := range i.Outdated(r) {
+		i.shares = slices.DeleteFunc(i.shares, func(s StoredShare) bool { return s.ClusterID == old.ClusterID && s.Ceremony == old.Ceremony })
+	}
+}
+
+// Contribution is this custodian's entropy for a ceremony. It follows from the secret signing key, so a program that was interrupted finds it again, and no disk has it.
+func (i *Identity) Contribution(c fsm.CeremonyID, nonce []byte) (entropy [EntropySize]byte) {
+	seed := i.keys.sign.Seed()
+	defer clear(seed)
+	mac := hmac.New(sha256.New, seed)
+	mac.Write(newFrame("conclave/v1/ceremony/contribution").text(string(c)).bytes(nonce))
+	mac.Sum(entropy[:0])
+	return entropy
+}
+
+func (i *Identity) latest(r fsm.Roster) (StoredShare, bool) {
 	for _, s := range slices.Backward(i.shares) {
-		if s.isFor(clusterID, generation) {
+		if s.OpensFor(r) {
 			return s, true
 		}
 	}

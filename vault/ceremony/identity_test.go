@@ -77,7 +77,7 @@ func TestIdentityFileRoundTrip(t *testing.T) {
 			if diff := cmp.Diff(id.Shares(), got.Shares()); diff != "" {
 				t.Error(diff)
 			}
-			again, err := got.Share("c1", 1)
+			again, err := got.Share(fsm.Roster{ClusterID: "c1"})
 			if err != nil || !bytes.Equal(again.Encode(), share.Encode()) {
 				t.Errorf("the share: %v", err)
 			}
@@ -407,7 +407,7 @@ func TestStoreShare(t *testing.T) {
 	if err := errors.Join(id.StoreShare(aborted), id.StoreShare(second), id.StoreShare(second)); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := id.Share("c1", 1); err != nil || got.Number != 2 || len(id.Shares()) != 2 {
+	if got, err := id.Share(fsm.Roster{ClusterID: "c1"}); err != nil || got.Number != 2 || len(id.Shares()) != 2 {
 		t.Errorf("share %d of %d stored: %v", got.Number, len(id.Shares()), err)
 	}
 	if err := errors.Join(id.PinRoster("c1", [32]byte{}), id.StoreShare(second)); err != nil {
@@ -426,11 +426,8 @@ func TestStoreShare(t *testing.T) {
 	if err := id.StoreShare(unnumbered); !errors.Is(err, ceremony.ErrIdentity) {
 		t.Errorf("generation 0: %v", err)
 	}
-	for _, absent := range []struct {
-		cluster    string
-		generation uint32
-	}{{"c1", 2}, {"c2", 1}} {
-		if _, err := id.Share(absent.cluster, absent.generation); !errors.Is(err, ceremony.ErrNoShare) {
+	for _, absent := range []fsm.Roster{{ClusterID: "c1", Dealing: "later"}, {ClusterID: "c2"}} {
+		if _, err := id.Share(absent); !errors.Is(err, ceremony.ErrNoShare) {
 			t.Errorf("%v: %v", absent, err)
 		}
 	}

@@ -190,6 +190,7 @@ type shareText struct {
 	ClusterID  string `json:"cluster_id"`
 	Generation uint32 `json:"generation"`
 	Ceremony   string `json:"ceremony"`
+	Version    uint32 `json:"roster_version,omitempty"`
 	Roster     string `json:"roster_sha256"`
 	Sealed     []byte `json:"sealed"`
 }
@@ -209,7 +210,7 @@ func (i *Identity) encode() ([]byte, error) {
 		t.Pins = append(t.Pins, pin)
 	}
 	for _, s := range i.shares {
-		t.Shares = append(t.Shares, shareText{s.ClusterID, s.Generation, string(s.Ceremony), hex.EncodeToString(s.Roster[:]), s.Sealed})
+		t.Shares = append(t.Shares, shareText{s.ClusterID, s.Generation, string(s.Ceremony), s.Version, hex.EncodeToString(s.Roster[:]), s.Sealed})
 	}
 	b, err := json.MarshalIndent(t, "", "  ")
 	if err != nil {
@@ -298,7 +299,7 @@ func (t identityText) trust(i *Identity) error {
 		if s.Generation == 0 || s.ClusterID == "" || len(s.Sealed) > maxSealedShareBytes {
 			return fmt.Errorf("%w: a stored share is incomplete or too large", ErrIdentity)
 		}
-		i.shares = append(i.shares, StoredShare{s.ClusterID, s.Generation, fsm.CeremonyID(s.Ceremony), hash, s.Sealed})
+		i.shares = append(i.shares, StoredShare{s.ClusterID, s.Generation, fsm.CeremonyID(s.Ceremony), s.Version, hash, s.Sealed})
 	}
 	return nil
 }

@@ -17,10 +17,12 @@ import (
 type Purpose string
 
 const (
-	PurposeShare     Purpose = "share"      // a custodian's share, for an unseal
-	PurposeEntropy   Purpose = "entropy"    // a custodian's contribution, for a genesis
-	PurposeGossipKey Purpose = "gossip-key" // from node to node
-	PurposeAuthority Purpose = "authority"  // the key of the founder's passing authority, for itself
+	PurposeShare      Purpose = "share"       // a custodian's share, for an unseal or for new shares
+	PurposeEntropy    Purpose = "entropy"     // a custodian's contribution, for a genesis
+	PurposeGossipKey  Purpose = "gossip-key"  // from node to node
+	PurposeAuthority  Purpose = "authority"   // the key of the founder's passing authority, for itself
+	PurposeRestart    Purpose = "restart"     // a node's master, for itself
+	PurposeRestartKey Purpose = "restart-key" // from node to node
 )
 
 // Info is the context that a sealed value is bound to: it opens only under the same Info. Share and entropy need every field;
@@ -38,7 +40,7 @@ func (i Info) complete() bool {
 	switch i.Purpose {
 	case PurposeShare, PurposeEntropy:
 		return i.ClusterID != "" && i.Node != "" && ceremony
-	case PurposeGossipKey, PurposeAuthority:
+	case PurposeGossipKey, PurposeAuthority, PurposeRestart, PurposeRestartKey:
 		return i.ClusterID != "" && i.Node != "" && i.Ceremony == "" && i.Custodian == ""
 	default:
 		return false

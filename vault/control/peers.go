@@ -39,6 +39,13 @@ func Handle[Q, A any](p *Plane, kind string, reply func(context.Context, Q) (A, 
 	})
 }
 
+// HandleFrom is Handle for answers that depend on which member asks.
+func HandleFrom[Q, A any](p *Plane, kind string, reply func(context.Context, fsm.NodeID, Q) (A, error)) {
+	p.handle(kind, func(ctx context.Context, from fsm.NodeID, payload []byte) ([]byte, error) {
+		return Serve(payload, func(q Q) (A, error) { return reply(ctx, from, q) })
+	})
+}
+
 // HandleClient is Handle for questions that name a client on whose behalf another node asks.
 func HandleClient[Q, A any](p *Plane, kind string, reply func(context.Context, Q) (A, error)) {
 	p.handle(kind, func(ctx context.Context, from fsm.NodeID, payload []byte) ([]byte, error) {

@@ -266,7 +266,7 @@ func (r Request) Answer(who *ceremony.Identity, now time.Time) (Answer, error) {
 		a.Roster, a.Begin = who.Sign(fsm.RosterMessage(hash)), who.Sign(fsm.EpochMessage(r.Begin))
 	}
 	if r.Generation != 0 {
-		share, err := who.Share(cluster, r.Generation)
+		share, err := who.Share(r.Roster())
 		if err != nil {
 			return Answer{}, err
 		}

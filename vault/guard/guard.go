@@ -87,6 +87,7 @@ type Guard struct {
 	decisions decisions
 	ledger    *ledger
 	fences    fences
+	masters   masters
 }
 
 // New makes a guard.
@@ -261,7 +262,7 @@ func (g *Guard) settled(ctx context.Context, req Request, try func() error) (err
 	policy.Note(ctx, req.Op)
 	defer func() { g.refused(ctx, req, err) }()
 	err = try()
-	if !negative(err) && !errors.Is(err, ErrFenced) {
+	if !negative(err) && !is(err, ErrFenced, hsm.ErrGeneration) {
 		return err
 	}
 	if e := g.cfg.CatchUp(ctx); e != nil {
@@ -366,7 +367,7 @@ func Opens(ctx context.Context, keys KeyUse, k hsm.WrappedKey) error {
 	return nil
 }
 
-// Purge drops every working copy: after a seal, and before a master is replaced.
+// Purge drops every working copy, as after a seal.
 func (g *Guard) Purge() { g.cache.purge(func(id) bool { return true }) }
 
 // Forget drops the working copies that a new state forbids for good.

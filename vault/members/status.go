@@ -88,6 +88,13 @@ type NodeStatus struct {
 	UsageTrouble string `cbor:"usage_trouble"`
 	// SyslogTrouble says which receivers are behind, and why.
 	SyslogTrouble string `cbor:"syslog_trouble"`
+	// RestartTrouble and RotationTrouble: see seal.Keeper. Keeps are the nodes whose restart keys it has.
+	RestartTrouble  string       `cbor:"restart_trouble"`
+	RotationTrouble string       `cbor:"rotation_trouble"`
+	Keeps           []fsm.NodeID `cbor:"keeps"`
+	// RestartedAt and RestartKeepers are added by the node that was asked: when this one last got its restart key back, and who has it now.
+	RestartedAt    fsm.Time     `cbor:"-"`
+	RestartKeepers []fsm.NodeID `cbor:"-"`
 	// Backup is nil where the node makes none.
 	Backup   *BackupStatus `cbor:"backup,omitempty"`
 	InRoster bool          `cbor:"-"` // by the state of the node that was asked
@@ -117,6 +124,8 @@ type Status struct {
 	Generation uint32
 	Index      uint64 // of this node's state
 	Keys       fsm.KeyCount
+	Rotation   *seal.Progress // nil: the master was never rotated
+	Drills     []fsm.Drill    // that are overdue; for those who may know the custodians
 	// Leaderless says why this node has no leader, who is missing, and what helps; empty if it has one.
 	Leaderless string
 	// NeededDatacenters are those without any one of which too few voters would be left. UnsealedDatacenter has all unsealed nodes; empty if there are several, or none.
@@ -139,10 +148,14 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		Index: s.Applied(), Keys: s.CountKeys(), AdministratorsUntil: s.AdministratorsUntil(fsm.TimeOf(k.plane.Now())),
 	}
 	st.Keys.Living -= len(s.Keys(fsm.OwnKeys, "", control.MaxPage))
+	st.Rotation = seal.ProgressOf(s)
+	if policy.Authorize(s, c, fsm.ReadCeremonies, fsm.Resource{}) == nil || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil {
+		st.Drills = slices.DeleteFunc(s.Ceremonies().Drills(), func(d fsm.Drill) bool { return !d.Overdue(fsm.TimeOf(k.plane.Now())) })
+	}
 	var disowned bool
 	st.Nodes, disowned = k.ask(ctx, s)
 	if policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) != nil {
-		hideBackups(st.Nodes)
+		hideDetails(st.Nodes)
 	}
 	if err := k.removed(s, disowned && leader == ""); err != nil {
 		return Status{}, err
@@ -155,9 +168,12 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 	return st, nil
 }
 
-// hideBackups keeps from others than administrators what a program for backups printed: it may name places, and passwords.
-func hideBackups(nodes []NodeStatus) {
+// hideDetails keeps from others than administrators what a program for backups printed, which may name places and passwords, and the names of keys.
+func hideDetails(nodes []NodeStatus) {
 	for i, n := range nodes {
+		if n.RotationTrouble != "" {
+			nodes[i].RotationTrouble = "administrators see why"
+		}
 		if n.Backup != nil && n.Backup.Error != "" {
 			b := *n.Backup
 			b.Error = "administrators see why"
@@ -270,8 +286,18 @@ func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disow
 		}
 		answer.ID, answer.Addr, answer.Datacenter, answer.HSM, answer.Library = n.ID, n.APIAddr, n.Datacenter, n.Device.HSM, n.Device.Library
 		answer.Standing, answer.InRoster, answer.Voter = standing(s.Standing(n), answer), control.Enrolled(s, roster, n.ID), slices.Contains(voters, n.ID)
+		if n.Restart != nil {
+			answer.RestartedAt = n.Restart.At
+		}
 		return answer
 	})
+	for i := range all {
+		for _, keeper := range all {
+			if slices.Contains(keeper.Keeps, all[i].ID) {
+				all[i].RestartKeepers = append(all[i].RestartKeepers, keeper.ID)
+			}
+		}
+	}
 	return all, stranger.Load() && !known.Load()
 }
 
@@ -322,7 +348,7 @@ func (k *Keeper) local() NodeStatus {
 	}
 	disk := k.plane.Disk.Report()
 	return NodeStatus{
-		Backup: backup, SyslogTrouble: syslog,
+		Backup: backup, SyslogTrouble: syslog, RestartTrouble: k.cfg.Seal.RestartTrouble(), RotationTrouble: k.cfg.Seal.RotationTrouble(), Keeps: k.cfg.Seal.Keeps(),
 		Error:  cmp.Or(text(k.plane.Replica.Differs()), text(k.plane.Proposer.Trouble()), k.cfg.Seal.SealedBy(), k.plane.Clock.Alarm()),
 		Sealed: k.cfg.Seal.Unsealed(s) != nil, Role: k.role(), Applied: s.Applied(), Digest: digest, DigestIndex: index,
 		Understands: fsm.FeatureLevel,

@@ -152,6 +152,8 @@ func refusal(d *fsm.Deed, on fsm.Resource) error {
 		return fmt.Errorf("%w: nobody ends an unseal: it ends by itself, and custodians who want no part in it give no share", ErrRole)
 	case d.Who == fsm.Conveners && on.Purpose == fsm.PurposeAppointment:
 		return fmt.Errorf("%w: only custodians appoint administrators, and end an appointment", ErrRole)
+	case d.Who == fsm.Conveners && on.Purpose.Changes():
+		return fmt.Errorf("%w: only the present custodians change custodians or the master, and end such a ceremony", ErrRole)
 	case d.Who == fsm.Conveners:
 		return fmt.Errorf("%w: this needs the role %s", ErrRole, fsm.RoleAdministrator)
 	case d.Who == fsm.Holders:
@@ -197,6 +199,9 @@ func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
 	if role == fsm.RoleNode { // which speaks for itself elsewhere
 		return who == fsm.Nodes && on.Name.Own()
 	}
+	if role == fsm.RoleCandidate {
+		return d.Action == fsm.ReadCeremonies || d.Action == fsm.ActionOf(fsm.CommitEntropy{}) || d.Action == fsm.ActionOf(fsm.AcknowledgeShare{})
+	}
 	administrator, custodian := role == fsm.RoleAdministrator, role == fsm.RoleCustodian
 	switch who {
 	case fsm.Everybody:
@@ -211,7 +216,7 @@ func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
 	case fsm.Attendants:
 		return administrator || custodian
 	case fsm.Conveners: // an unseal ends by itself, and whoever could end it could keep a cluster sealed
-		return administrator && on.Purpose != fsm.PurposeUnseal && on.Purpose != fsm.PurposeAppointment || custodian && on.Purpose.Custodial()
+		return administrator && on.Purpose != fsm.PurposeUnseal && on.Purpose != fsm.PurposeAppointment && !on.Purpose.Changes() || custodian && on.Purpose.Custodial()
 	}
 	return false
 }
@@ -226,10 +231,14 @@ func Identify(s *fsm.State, p Principal) error {
 func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 	if p.ID.Role() == fsm.RoleCustodian { // whose key stands in the roster, and no certificate is recorded for it
 		name, known := s.Custodian(p.Key)
-		if !known || p.Serial != "" || p.ID != fsm.ActorOf(s.ClusterID(), fsm.RoleCustodian, string(name)) {
-			return "", fmt.Errorf("%w: no custodian %s has this key in the roster in force, or in the open ceremony that makes the master key", ErrUnauthenticated, p.ID.Name())
+		switch {
+		case p.Serial != "":
+		case known && p.ID == fsm.ActorOf(s.ClusterID(), fsm.RoleCustodian, string(name)):
+			return fsm.RoleCustodian, nil
+		case s.Ceremonies().Candidate(p.ID, p.Key):
+			return fsm.RoleCandidate, nil
 		}
-		return fsm.RoleCustodian, nil
+		return "", fmt.Errorf("%w: no custodian %s has this key in the roster in force, or in an open ceremony that deals shares", ErrUnauthenticated, p.ID.Name())
 	}
 	if p.ID.Role() == fsm.RoleNode && p.Serial == "" { // only a node itself says so, of itself: whoever calls shows a certificate, which has a serial number
 		n, member := s.Node(fsm.NodeID(p.ID.Name()))

@@ -5,13 +5,18 @@
 // is a certificate, and stands with the others in package vault.
 //
 //	seal.go      may this process use its master; seal orders; a master that the token kept, or lost by itself
-//	genesis.go   the ceremony that makes the master
+//	genesis.go   the ceremony that makes the master, and the node that deals shares
+//	change.go    shares for other custodians, or of a new master; drills
+//	open.go      a master on its way into the token, and its report
+//	rotation.go  rewrapping all keys, and erasing the former master
+//	restart.go   this node's restart key and file
+//	escrow.go    the other nodes' restart keys
 //	view.go      who belongs to the cluster now, signed by each node, for custodians who are about to give shares
 //	unseal.go    who the custodians are; shares on their way to each node, and the last one that is needed
 //
 // Invariants: only a committed report opens the guard, and a later seal order closes it, whatever the token does; the secret exists in clear inside one function; a
 // share goes only to members with the key that the custodians signed, and never through the log.
 //
-// Goroutines: New starts none. Run is one, which may end early; what takes time goes to the control plane's background work. Whoever seals, unseals or restores holds
-// unsealing, for which nobody waits longer than his context; mu is for the map of dealings.
+// Goroutines: New starts none. Run has two: for a kept master, and for restart keys; what takes time goes to the control plane's background work. Whoever seals, unseals or restores holds
+// unsealing, for which nobody waits longer than his context; the mutexes of dealer, restarts and escrow are never held over a call to another node.
 package seal

@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -20,19 +23,32 @@ import (
 // DefaultCeremony is how long a ceremony stays open unless its starter says otherwise: people gather within an hour.
 const DefaultCeremony = time.Hour
 
-// firstGeneration: a genesis makes generation 1; further generations come from rekeys.
-const firstGeneration = 1
+// dealer is this node where it deals shares: in a genesis, for other custodians, or of a new master.
+type dealer struct {
+	plane      *control.Plane
+	token      hsm.Token
+	log        *slog.Logger
+	verdicts   verdicts
+	publishing atomic.Bool // a deal or an abort is on its way into the log
 
-// dealing is what the dealing node holds of a genesis, in memory only: a restart aborts the ceremony.
+	mu      sync.Mutex
+	dealing map[fsm.CeremonyID]*dealing
+}
+
+// dealing is what the dealing node holds of a ceremony, in memory only: a restart aborts the ceremony.
 type dealing struct {
 	random    []byte
 	entropies map[fsm.CustodianName][]byte
+	shares    map[fsm.CustodianName]ceremony.Share // of the master in force
 }
 
 func (d *dealing) wipe() {
 	clear(d.random)
 	for _, e := range d.entropies {
 		clear(e)
+	}
+	for _, s := range d.shares {
+		s.Wipe()
 	}
 }
 
@@ -43,32 +59,45 @@ func (k *Keeper) StartGenesis(ctx context.Context, c policy.Principal, id fsm.Re
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	cmd := fsm.StartGenesis{
-		ID: fsm.CeremonyID(uuid.NewString()), Nonce: make([]byte, 32), Dealer: k.plane.Node, DealerBoot: k.plane.Boot, TTL: cmp.Or(ttl, DefaultCeremony),
-		Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: fsm.Eligible(s)},
-	}
-	d := &dealing{random: make([]byte, ceremony.EntropySize), entropies: map[fsm.CustodianName][]byte{}}
-	if err := errors.Join(k.cfg.Token.Random(cmd.Nonce), k.cfg.Token.Random(d.random)); err != nil {
+	return k.startDealing(ctx, c, id, []any{threshold, custodians, ttl}, func(d opening) fsm.Command {
+		return fsm.StartGenesis{
+			ID: d.id, Nonce: d.nonce, Dealer: k.plane.Node, DealerBoot: k.plane.Boot, DealerCommitment: d.commitment, TTL: cmp.Or(ttl, DefaultCeremony),
+			Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: fsm.Eligible(s)},
+		}
+	})
+}
+
+// opening is what the dealing node says when a ceremony begins.
+type opening struct {
+	id                fsm.CeremonyID
+	nonce, commitment []byte
+}
+
+// startDealing draws this node's part, and proposes the command that start makes of it.
+func (k *Keeper) startDealing(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, start func(opening) fsm.Command) (fsm.Ceremony, uint64, error) {
+	said := opening{id: fsm.CeremonyID(uuid.NewString()), nonce: make([]byte, 32)}
+	d := &dealing{random: make([]byte, ceremony.EntropySize), entropies: map[fsm.CustodianName][]byte{}, shares: map[fsm.CustodianName]ceremony.Share{}}
+	if err := errors.Join(k.cfg.Token.Random(said.nonce), k.cfg.Token.Random(d.random)); err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	commitment := ceremony.DealerCommitment(cmd.ID, cmd.Nonce, cmd.Dealer, d.random)
-	cmd.DealerCommitment = commitment[:]
-	k.hold(cmd.ID, d)
-	started, index, err := k.WriteCeremony(ctx, c, id, []any{threshold, custodians, ttl}, cmd)
+	commitment := ceremony.DealerCommitment(said.id, said.nonce, k.plane.Node, d.random)
+	said.commitment = commitment[:]
+	k.dealer.hold(said.id, d)
+	started, index, err := k.WriteCeremony(ctx, c, id, asked, start(said))
 	var r *control.Refused
-	if errors.As(err, &r) || err == nil && started.ID != cmd.ID { // refused, or an earlier request's ceremony
-		k.letGo(cmd.ID) // what is merely unknown is kept: deal looks at the state
+	if errors.As(err, &r) || err == nil && started.ID != said.id { // refused, or an earlier request's ceremony
+		k.dealer.letGo(said.id) // what is merely unknown is kept: deal looks at the state
 	}
 	return started, index, err
 }
 
-func (k *Keeper) hold(id fsm.CeremonyID, d *dealing) {
+func (k *dealer) hold(id fsm.CeremonyID, d *dealing) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dealing[id] = d
 }
 
-func (k *Keeper) letGo(id fsm.CeremonyID) {
+func (k *dealer) letGo(id fsm.CeremonyID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if d := k.dealing[id]; d != nil {
@@ -96,6 +125,11 @@ func (k *Keeper) OrderCeremony(ctx context.Context, c policy.Principal, id fsm.R
 const (
 	kindEntropy = "entropy"
 	kindShare   = "share"
+	kindConsent = "consent"
+	kindTry     = "try-keys"
+	kindBeat    = "restart-beat"
+	kindHears   = "restart-hears"
+	kindReturn  = "restart-return"
 )
 
 // deliveredEntropy is a custodian's value on its way to the dealing node, sealed to it: the log never sees it.
@@ -108,32 +142,51 @@ type deliveredEntropy struct {
 
 // RevealEntropy relays a custodian's sealed value to the dealing node and returns when that node has checked it.
 func (k *Keeper) RevealEntropy(ctx context.Context, c policy.Principal, id fsm.CeremonyID, who fsm.CustodianName, sealed, signature []byte) (fsm.Ceremony, uint64, error) {
+	return k.toDealer(ctx, c, id, kindEntropy, deliveredEntropy{id, who, sealed, signature})
+}
+
+// toDealer relays something to the node that deals in a ceremony, and returns the ceremony as it is then.
+func (k *Keeper) toDealer(ctx context.Context, c policy.Principal, id fsm.CeremonyID, kind string, message any) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ReadCeremonies, fsm.Resource{})
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
 	open, found := s.Ceremonies().Get(id)
-	if !found || open.Purpose != fsm.PurposeGenesis {
+	if !found || !open.Purpose.Deals() {
 		return fsm.Ceremony{}, 0, fmt.Errorf("%w: there is no such ceremony: %q", control.ErrCeremony, id)
 	}
-	if _, err := control.Ask[struct{}](ctx, k.plane, open.Dealer, kindEntropy, deliveredEntropy{id, who, sealed, signature}); err != nil {
+	if _, err := control.Ask[struct{}](ctx, k.plane, open.Dealer, kind, message); errors.Is(err, control.ErrUnavailable) {
+		return fsm.Ceremony{}, 0, fmt.Errorf("node %s deals the shares, and does not answer; if it is lost, whoever began the ceremony ends it (conclave ceremony abort %s) and begins another: %w", open.Dealer, id, err)
+	} else if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
 	return k.Ceremony(ctx, c, id, "")
 }
 
+// dealingNow returns the present state, and a ceremony in which this process deals.
+func (k *dealer) dealingNow(ctx context.Context, id fsm.CeremonyID) (*fsm.State, fsm.Ceremony, error) {
+	s, err := k.plane.Current(ctx)
+	if err != nil {
+		return nil, fsm.Ceremony{}, err
+	}
+	c, _ := s.Ceremonies().Get(id)
+	switch {
+	case c.Dealer != k.plane.Node:
+		err = fmt.Errorf("%w: node %s does not deal in ceremony %q", control.ErrCeremony, k.plane.Node, id)
+	case c.DealerBoot != k.plane.Boot:
+		err = fmt.Errorf("%w: node %s was restarted and lost its part of ceremony %s; start another", control.ErrCeremony, c.Dealer, c.ID)
+	}
+	return s, c, err
+}
+
 // receiveEntropy is the dealing node's side: check the value against its commitment and record the finding. Only a value that the
 // custodian itself signed can end the ceremony; anybody else's is refused and changes nothing.
-func (k *Keeper) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
-	s, err := k.plane.Current(ctx)
+func (k *dealer) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
+	s, c, err := k.dealingNow(ctx, e.Ceremony)
 	if err != nil {
 		return err
 	}
-	c, found := s.Ceremonies().Get(e.Ceremony)
-	if found && c.Dealer == k.plane.Node && c.DealerBoot != k.plane.Boot {
-		return fmt.Errorf("%w: node %s was restarted and lost its part of ceremony %s; start another", control.ErrCeremony, c.Dealer, c.ID)
-	}
-	if !found || c.Phase != fsm.PhaseReveal || c.Dealer != k.plane.Node {
+	if c.Phase != fsm.PhaseReveal {
 		return fmt.Errorf("%w: %s does not take entropy now (phase %q)", control.ErrCeremony, e.Ceremony, c.Phase)
 	}
 	place, err := ceremony.Place(c.Roster, e.Custodian)
@@ -155,9 +208,9 @@ func (k *Keeper) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
 }
 
 // takeEntropy opens and checks a value. It fails only for a reason that the log may show.
-func (k *Keeper) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (bool, string) {
+func (k *dealer) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (bool, string) {
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: c.ID, Node: k.plane.Node, Custodian: e.Custodian, Purpose: ceremony.PurposeEntropy}
-	value, err := ceremony.OpenAtNode(k.cfg.Token.Exchange(), info, e.Sealed)
+	value, err := ceremony.OpenAtNode(k.token.Exchange(), info, e.Sealed)
 	if err != nil {
 		return false, "the value does not open on the dealing node"
 	}
@@ -176,24 +229,21 @@ func (k *Keeper) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (
 
 // followDealing does what the state asks of a dealing node, whoever's call brought it there and however that call ended: deal when
 // every value is in, abort what this process cannot deal, and forget what is over.
-func (k *Keeper) followDealing(s *fsm.State) {
+func (k *dealer) followDealing(s *fsm.State) {
 	k.forgetDealing(s)
-	c, open := s.Ceremonies().Open(fsm.PurposeGenesis)
-	if !open || c.Dealer != k.plane.Node {
-		return
-	}
-	d := k.dealt(c)
-	switch {
-	case d == nil:
-		k.plane.Once(&k.genesis, func(ctx context.Context) { k.abandon(ctx, c.ID) })
-	case c.Phase == fsm.PhaseDeal:
-		k.plane.Once(&k.genesis, func(ctx context.Context) { k.publish(ctx, c, d) })
+	for _, c := range s.Ceremonies().Dealing(k.plane.Node) {
+		switch d := k.dealt(c); {
+		case d == nil:
+			k.plane.Once(&k.publishing, func(ctx context.Context) { k.abandon(ctx, c.ID) })
+		case c.Phase == fsm.PhaseDeal:
+			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publish(ctx, s, c, d) })
+		}
 	}
 }
 
 // dealt returns this process's part of a ceremony in a phase that needs it; nil if it has none, as after a restart. Once the deal
 // is published nothing of it is needed any more.
-func (k *Keeper) dealt(c fsm.Ceremony) *dealing {
+func (k *dealer) dealt(c fsm.Ceremony) *dealing {
 	if c.Phase == fsm.PhaseAcknowledge {
 		return &dealing{}
 	}
@@ -206,8 +256,8 @@ func (k *Keeper) dealt(c fsm.Ceremony) *dealing {
 	return d
 }
 
-// forgetDealing wipes this process's part of every genesis that needs it no more.
-func (k *Keeper) forgetDealing(s *fsm.State) {
+// forgetDealing wipes this process's part of every ceremony that needs it no more.
+func (k *dealer) forgetDealing(s *fsm.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for id, d := range k.dealing {
@@ -220,16 +270,16 @@ func (k *Keeper) forgetDealing(s *fsm.State) {
 	}
 }
 
-func (k *Keeper) abandon(ctx context.Context, id fsm.CeremonyID) {
+func (k *dealer) abandon(ctx context.Context, id fsm.CeremonyID) {
 	_, err := k.plane.Report(ctx, fsm.AbortCeremony{Ceremony: id, Reason: "the dealing node " + string(k.plane.Node) + " lost its part"})
 	if err != nil && ctx.Err() == nil {
-		k.log.Warn("a failed genesis is not aborted yet", "ceremony", id, "err", err)
+		k.log.Warn("a failed ceremony is not aborted yet", "ceremony", id, "err", err)
 	}
 }
 
 // publish deals. If its report stays unanswered, the next look at the state finds the phase where it was and deals anew.
-func (k *Keeper) publish(ctx context.Context, c fsm.Ceremony, d *dealing) {
-	deal, err := k.deal(c, d)
+func (k *dealer) publish(ctx context.Context, s *fsm.State, c fsm.Ceremony, d *dealing) {
+	deal, err := k.deal(s, c, d)
 	if err == nil {
 		_, err = k.plane.Report(ctx, fsm.PublishDeal{Ceremony: c.ID, Boot: k.plane.Boot, Deal: deal})
 	}
@@ -238,42 +288,57 @@ func (k *Keeper) publish(ctx context.Context, c fsm.Ceremony, d *dealing) {
 	}
 }
 
-// deal draws the secret from everybody's randomness, shares it, and forgets it. The secret exists here, in this process's
-// memory, once: a genesis protects against a bad generator and not against a dishonest dealing node.
-func (k *Keeper) deal(c fsm.Ceremony, d *dealing) (fsm.Deal, error) {
-	k.mu.Lock()
-	var entropies [][]byte
-	for _, custodian := range c.Roster.Custodians {
-		entropies = append(entropies, d.entropies[custodian.Name])
+// deal shares a secret, and forgets it: the one in force, or a new one from everybody's randomness. It exists here, in this process's memory, once: the
+// ceremony protects against a bad generator and not against a dishonest dealing node.
+func (k *dealer) deal(s *fsm.State, c fsm.Ceremony, d *dealing) (deal fsm.Deal, err error) {
+	m, _ := s.Master()
+	var secret ceremony.Secret
+	if c.Purpose == fsm.PurposeCustodians {
+		secret, err = k.presentSecret(m, d)
+	} else {
+		secret, err = k.newSecret(c, d)
 	}
-	k.mu.Unlock()
-	secret, err := ceremony.HashToSecret(d.random, entropies, ceremony.EntropyTranscript(c))
 	if err != nil {
-		return fsm.Deal{}, err
+		return deal, err
 	}
 	defer secret.Wipe()
-	master, err := hsm.DeriveMaster(secret, c.Roster.ClusterID, firstGeneration)
+	deal.Generation = max(c.Roster.Generation, 1)
+	master, err := hsm.DeriveMaster(secret, c.Roster.ClusterID, deal.Generation)
 	if err != nil {
-		return fsm.Deal{}, err
+		return deal, err
 	}
 	defer master.Wipe()
 	check, err := master.Check()
 	if err != nil {
-		return fsm.Deal{}, err
+		return deal, err
 	}
-	backup, err := ceremony.BackupKey(secret, c.Roster.ClusterID, firstGeneration)
+	backup, err := ceremony.BackupKey(secret, c.Roster.ClusterID, deal.Generation)
 	if err != nil {
-		return fsm.Deal{}, err
+		return deal, err
+	}
+	if c.Purpose == fsm.PurposeRotation {
+		if deal.Former, err = k.sealFormer(m, d, master); err != nil {
+			return deal, err
+		}
 	}
 	shares, commitments, err := ceremony.Deal(secret, int(c.Roster.Threshold), len(c.Roster.Custodians))
 	if err != nil {
-		return fsm.Deal{}, err
+		return deal, err
 	}
-	sealed, err := sealShares(c, shares)
-	return fsm.Deal{
-		Generation: firstGeneration, Commitments: commitments, Shares: sealed, Check: check.List(),
-		Backup: backup.Recipient(), Transcript: ceremony.Transcript(c, commitments, backup.Recipient()),
-	}, err
+	deal.Commitments, deal.Check, deal.Backup = commitments, check.List(), backup.Recipient()
+	deal.Transcript = ceremony.Transcript(c, commitments, deal.Backup)
+	deal.Shares, err = sealShares(c, shares)
+	return deal, err
+}
+
+func (k *dealer) newSecret(c fsm.Ceremony, d *dealing) (ceremony.Secret, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var entropies [][]byte
+	for _, custodian := range c.Roster.Custodians {
+		entropies = append(entropies, d.entropies[custodian.Name])
+	}
+	return ceremony.HashToSecret(d.random, entropies, ceremony.EntropyTranscript(c))
 }
 
 func sealShares(c fsm.Ceremony, shares []ceremony.Share) ([]fsm.SealedShare, error) {

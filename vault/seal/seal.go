@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -17,13 +17,26 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
+// Mode says what a node needs after a restart: the setting seal.
+type Mode string
+
+// The modes.
+const (
+	Ceremony   Mode = "ceremony"   // custodians
+	Peers      Mode = "peers"      // another unsealed node, which has its restart key
+	Persistent Mode = "persistent" // its PIN: the token keeps the master
+)
+
 // Config of a Keeper. Every field is needed unless it says otherwise.
 type Config struct {
 	Control *control.Plane
 	Token   hsm.Token
 	Guard   *guard.Guard
-	// PersistMaster keeps the master on the token across restarts (setting seal: persistent).
-	PersistMaster bool
+	// Mode is Ceremony if empty. RestartFile is where Peers keeps the master; in the other modes it may be empty.
+	Mode        Mode
+	RestartFile string
+	// Erase returns when nothing on this node's disk opens a state from before an index.
+	Erase func(ctx context.Context, through uint64) (fsm.Erasure, error)
 	// Sealed is called in the background when this node obeys a seal order.
 	Sealed func(context.Context)
 }
@@ -36,38 +49,56 @@ type Keeper struct {
 	log      *slog.Logger
 
 	unsealedAt atomic.Uint64         // index at which this process reported its unseal; 0 while sealed
+	generation atomic.Uint32         // of the master that it has open
 	loss       atomic.Pointer[error] // why the token sealed itself, until the next unseal or seal order
 
 	unsealing *semaphore.Weighted // one seal, unseal or restore at a time
 	gathering gathering           // shares for the open unseal ceremony; whoever holds unsealing touches it
 
-	mu      sync.Mutex
-	dealing map[fsm.CeremonyID]*dealing // genesis ceremonies that this process deals
+	dealer   dealer
+	rotation rotation
+	restarts restarts
+	escrow   escrow
 
 	// Work that is under way and need not be started again.
-	genesis, sealing, restoring atomic.Bool
+	sealing, restoring, reporting atomic.Bool
 }
 
 // New makes a keeper and starts nothing.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, unsealing: semaphore.NewWeighted(1), dealing: map[fsm.CeremonyID]*dealing{}}
+	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, unsealing: semaphore.NewWeighted(1)}
+	k.dealer = dealer{plane: k.plane, token: cfg.Token, log: k.log, dealing: map[fsm.CeremonyID]*dealing{}}
+	k.rotation.k, k.restarts.k, k.escrow.k = k, k, k
+	k.restarts.look, k.escrow.keys = make(chan struct{}, 1), map[fsm.NodeID]*kept{}
+	control.Handle(k.plane, kindConsent, k.dealer.receiveConsent)
+	control.HandleClient(k.plane, kindTry, k.rotation.try)
+	control.HandleFrom(k.plane, kindBeat, k.escrow.hear)
+	control.HandleFrom(k.plane, kindReturn, k.escrow.giveBack)
+	control.Handle(k.plane, kindHears, k.escrow.hears)
 	control.Handle(k.plane, kindShare, k.receiveShare)
 	control.Handle(k.plane, kindView, k.signView)
 	control.Handle(k.plane, kindEntropy, func(ctx context.Context, e deliveredEntropy) (struct{}, error) {
-		return struct{}{}, k.receiveEntropy(ctx, e)
+		return struct{}{}, k.dealer.receiveEntropy(ctx, e)
 	})
 	return k
 }
 
-// Run opens a master that the token kept. It may return early, with nil: all else begins with a state or a call.
-func (k *Keeper) Run(ctx context.Context) error { return k.restore(ctx) }
+// Run opens a master that the token kept, and looks after restart keys. All else begins with a state or a call.
+func (k *Keeper) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return k.restore(ctx) })
+	g.Go(func() error { return k.restarts.run(ctx) })
+	return g.Wait()
+}
 
-// React does what a state demands of this node: seal, deal a genesis, forget shares that nobody needs. It never blocks.
+// React does what a state demands of this node: seal, deal, rewrap, forget shares that nobody needs. It never blocks.
 func (k *Keeper) React(s *fsm.State) {
 	k.obeySeal(s)
 	k.NoticeLoss()
-	k.followDealing(s)
+	k.dealer.followDealing(s)
 	k.forgetShares()
+	k.reportGeneration(s)
+	k.rotation.react(s)
 }
 
 // Holds reports whether this process has unsealed itself and has not been sealed since. Whether it may use its master says MayUse.
@@ -86,7 +117,16 @@ func (k *Keeper) Unsealed(s *fsm.State) error {
 	if at == 0 || s.Cluster().SealedAt > at {
 		return fmt.Errorf("%w: node %s; custodians unseal it with: conclave ceremony unseal", hsm.ErrSealed, k.plane.Node)
 	}
+	if k.outdated(s) {
+		return fmt.Errorf("%w: node %s lacks the new master; custodians give it with: conclave ceremony unseal", hsm.ErrSealed, k.plane.Node)
+	}
 	return nil
+}
+
+// outdated reports that keys are wrapped under a later generation than this process has.
+func (k *Keeper) outdated(s *fsm.State) bool {
+	generation := k.generation.Load()
+	return !s.Opens(generation) && generation < s.Cluster().MasterGeneration
 }
 
 // replaced reports that a state, which is not older than this process's unseal at an index, has another process serve as the node, or none.
@@ -99,13 +139,13 @@ func (k *Keeper) replaced(s *fsm.State, at uint64) bool {
 // second check anyway.
 const drainTime = 10 * time.Second
 
-// obeySeal closes the master session after a seal order that came later than this process's unseal, when this node was ordered to leave, and when the process was
-// replaced. A node that leaves does not wait until it has left: it may not hear of that.
+// obeySeal closes the master session after a seal order that came later than this process's unseal, when this node was ordered to leave or lacks the new master, and when
+// the process was replaced. A node that leaves does not wait until it has left: it may not hear of that.
 func (k *Keeper) obeySeal(s *fsm.State) {
 	at := k.unsealedAt.Load()
 	self, _ := s.Node(k.plane.Node)
 	ordered, replaced := s.Cluster().SealedAt > at || self.RemovedAt > at, k.replaced(s, at)
-	if at == 0 || !ordered && !replaced {
+	if at == 0 || !ordered && !replaced && !k.outdated(s) {
 		return
 	}
 	k.plane.Once(&k.sealing, func(ctx context.Context) {
@@ -113,21 +153,29 @@ func (k *Keeper) obeySeal(s *fsm.State) {
 			return // the process ends; the next one destroys a kept master that is older than the order
 		}
 		defer k.unsealing.Release(1)
-		if !k.unsealedAt.CompareAndSwap(at, 0) {
-			return // somebody else did, and perhaps it is unsealed again
+		outdated := k.outdated(s)
+		if !ordered && !replaced && !outdated || !k.unsealedAt.CompareAndSwap(at, 0) {
+			return // somebody else did, or it has the new master by now
 		}
-		k.gathering.reset("")
+		if ordered || replaced {
+			k.gathering.reset("")
+		}
 		k.loss.Store(nil)
 		k.cfg.Guard.Purge()
 		k.plane.Background(k.cfg.Sealed)
 		ctx, cancel := context.WithTimeout(ctx, drainTime)
 		defer cancel()
-		if err := k.cfg.Token.Seal(ctx, ordered); err != nil { // a kept master may be the other process's, too
+		defer k.rotation.close()
+		if err := k.cfg.Token.Seal(ctx, ordered || outdated); err != nil { // a kept master may be the other process's, too
 			k.log.Error("the HSM did not seal; the guard refuses every use", "err", err)
 			return
 		}
 		if replaced {
 			k.log.Error("sealed: this process no longer serves as the node: the node was removed, or another process was unsealed on a copy of its data; stop this process", "index", s.Applied())
+			return
+		}
+		if !ordered {
+			k.log.Error("sealed: keys are wrapped under a new master, which this node lacks; custodians give it with: conclave ceremony unseal")
 			return
 		}
 		k.log.Info("sealed by order", "index", max(s.Cluster().SealedAt, self.RemovedAt))
@@ -149,10 +197,10 @@ func (k *Keeper) forgetShares() {
 	}
 }
 
-// restore opens a master that the token kept (seal: persistent), once this node knows that no seal order forbids it. With seal: ceremony it destroys what the token kept before that was set.
+// restore opens a master that the token kept (seal: persistent), once this node knows that no seal order forbids it. In the other modes it destroys what the token kept before that was set.
 func (k *Keeper) restore(ctx context.Context) error {
 	once := k.restoreOnce
-	if !k.cfg.PersistMaster {
+	if k.cfg.Mode != Persistent {
 		once = k.forgetKept
 	}
 	told := ""
@@ -167,6 +215,9 @@ func (k *Keeper) restore(ctx context.Context) error {
 		if text := err.Error(); text != told { // a device may be away for days
 			k.log.Info("whether the HSM has kept a master is not settled yet", "err", err)
 			told = text
+		}
+		if errors.Is(err, errRewrapping) { // opening a kept master is dear on a device
+			_, _ = k.plane.Replica.WaitFor(ctx, func(s *fsm.State) bool { return !underWay(s) })
 		}
 		select {
 		case <-time.After(control.LookAgain):
@@ -187,6 +238,9 @@ func (k *Keeper) forgetKept(ctx context.Context) error {
 	return k.cfg.Token.Seal(ctx, true)
 }
 
+// errRewrapping: a kept master alone does not open every key yet.
+var errRewrapping = errors.New("the master is being rotated: this node serves again when another one has rewrapped all keys, or when custodians unseal it")
+
 func (k *Keeper) restoreOnce(ctx context.Context) error {
 	s, err := k.plane.Current(ctx)
 	if err != nil {
@@ -203,10 +257,12 @@ func (k *Keeper) restoreOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m, found := s.Master()
-	if !found || kept.ClusterID != s.Cluster().ID || kept.Generation != m.Generation || s.Cluster().SealedAt > kept.UnsealedAt {
+	if kept.ClusterID != s.Cluster().ID || !s.Opens(kept.Generation) || s.Cluster().SealedAt > kept.UnsealedAt {
 		k.log.Info("the master that the HSM kept is out of date and was destroyed; custodians must unseal", "sealed_at", s.Cluster().SealedAt)
 		return k.cfg.Token.Seal(ctx, true)
+	}
+	if kept.Generation == s.Cluster().MasterGeneration && underWay(s) { // a token gives no master out, so the former one cannot be opened with it
+		return errors.Join(errRewrapping, k.cfg.Token.Seal(ctx, false))
 	}
 	return k.reportUnsealed(ctx, s, kept.Generation, "")
 }
@@ -214,7 +270,7 @@ func (k *Keeper) restoreOnce(ctx context.Context) error {
 // MayUse says whether this node may use its master under a state. An order to drain is state like a seal order, and so is who serves as the node: the
 // guard's second check sees it at once, whatever lease the node still holds.
 func (k *Keeper) MayUse(s *fsm.State) error {
-	if at := k.unsealedAt.Load(); at != 0 && s.Cluster().SealedAt <= at && k.plane.Serves(s) {
+	if at := k.unsealedAt.Load(); at != 0 && s.Cluster().SealedAt <= at && k.plane.Serves(s) && !k.outdated(s) {
 		if err := k.plane.Replica.Complete(s); err != nil {
 			return fmt.Errorf("%w: node %s: %w", guard.ErrNoLease, k.plane.Node, err)
 		}
@@ -270,9 +326,10 @@ func (k *Keeper) noticeLossLocked() {
 	}
 	k.loss.Store(&err)
 	k.unsealedAt.Store(0)
-	k.log.Error("the HSM has no master any more; this node is sealed, check the HSM and unseal with: conclave ceremony unseal", "err", err)
+	k.log.Error("the HSM has no master any more; this node is sealed, check the HSM. If the node stays sealed when it is back, unseal with: conclave ceremony unseal", "err", err)
 	k.cfg.Guard.Purge()
-	if k.cfg.PersistMaster {
+	k.rotation.open.Store(false) // it went with the master
+	if k.cfg.Mode == Persistent {
 		k.plane.Once(&k.restoring, func(ctx context.Context) {
 			if err := k.restore(ctx); err != nil && ctx.Err() == nil {
 				k.log.Error("the kept master is not opened", "err", err)

@@ -62,7 +62,7 @@ func TestAWrongShareIsItsCustodians(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	alices, err := c.Custodians[0].Share(c.ID, 1)
+	alices, err := c.Custodians[0].Share(fsm.Roster{ClusterID: c.ID})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package seal
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -163,14 +162,14 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 	}
 	k.NoticeLoss()
 	verdict := ShareVerdict{Node: k.plane.Node, Need: int(m.Threshold)}
-	if k.Unsealed(s) == nil {
+	if k.hasAll(s) {
 		verdict.Accepted, verdict.Unsealed, verdict.Have = true, true, verdict.Need
 		return verdict, nil
 	}
 	if open, _ := s.Ceremonies().Open(fsm.PurposeUnseal); open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
 		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: conclave ceremony unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
 	}
-	share, reason := k.openShare(s, m, roster, d)
+	share, reason := openShare(k.cfg.Token, k.plane.Node, s, m, roster, d)
 	if reason != "" {
 		err := k.recordVerdict(ctx, fsm.RecordShareVerdict{Ceremony: d.Ceremony, Custodian: d.Custodian, Node: k.plane.Node, Reason: reason})
 		return verdict, errors.Join(fmt.Errorf("%w: the share of custodian %s on node %s: %s", control.ErrShare, d.Custodian, k.plane.Node, reason), err)
@@ -181,9 +180,17 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 	}
 	verdict.Accepted = true
 	verdict.Have, err = k.gather(ctx, s, m, d, share)
-	verdict.Unsealed = k.Unsealed(k.plane.State()) == nil
+	verdict.Unsealed = k.hasMaster(k.plane.State())
 	return verdict, err
 }
+
+// hasMaster reports whether this process is unsealed with the generation in force.
+func (k *Keeper) hasMaster(s *fsm.State) bool {
+	return k.Unsealed(s) == nil && k.generation.Load() >= s.Cluster().MasterGeneration
+}
+
+// hasAll reports whether shares would give this node nothing: neither a master nor a restart key.
+func (k *Keeper) hasAll(s *fsm.State) bool { return k.hasMaster(s) && !k.restarts.wanted(s) }
 
 // maxVerdicts is how often a node records that it accepted one custodian's share in one ceremony, and how often that it refused it. More would only fill the log.
 const maxVerdicts = 16
@@ -230,21 +237,26 @@ func (k *Keeper) openUnseal(s *fsm.State, d deliveredShare) (fsm.Master, fsm.Ros
 	case c.Phase == fsm.PhaseAborted:
 		return m, roster, fmt.Errorf("%w: ceremony %s was aborted: %s", control.ErrCeremony, c.ID, c.Reason)
 	}
+	return m, roster, d.signed(roster)
+}
+
+// signed checks that the bundle is signed by the custodian it names.
+func (d deliveredShare) signed(roster fsm.Roster) error {
 	place, err := ceremony.Place(roster, d.Custodian)
 	if err != nil {
-		return m, roster, fmt.Errorf("%w: %w", control.ErrShare, err)
+		return fmt.Errorf("%w: %w", control.ErrShare, err)
 	}
 	if err := ceremony.VerifyBundle(roster.Custodians[place-1].SigningKey, d.Ceremony, d.Custodian, d.Bundle, d.Signature); err != nil {
-		return m, roster, fmt.Errorf("%w: custodian %s: %w", control.ErrShare, d.Custodian, err)
+		return fmt.Errorf("%w: custodian %s: %w", control.ErrShare, d.Custodian, err)
 	}
-	return m, roster, nil
+	return nil
 }
 
 // openShare opens and verifies this node's part. The reason is for the log.
-func (k *Keeper) openShare(s *fsm.State, m fsm.Master, roster fsm.Roster, d deliveredShare) (ceremony.Share, string) {
-	own := slices.IndexFunc(d.Bundle, func(n ceremony.NodeShare) bool { return n.Node == k.plane.Node })
-	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: d.Ceremony, Node: k.plane.Node, Custodian: d.Custodian, Purpose: ceremony.PurposeShare}
-	clear1, err := ceremony.OpenAtNode(k.cfg.Token.Exchange(), info, d.Bundle[own].Sealed)
+func openShare(token hsm.Token, node fsm.NodeID, s *fsm.State, m fsm.Master, roster fsm.Roster, d deliveredShare) (ceremony.Share, string) {
+	own := slices.IndexFunc(d.Bundle, func(n ceremony.NodeShare) bool { return n.Node == node })
+	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: d.Ceremony, Node: node, Custodian: d.Custodian, Purpose: ceremony.PurposeShare}
+	clear1, err := ceremony.OpenAtNode(token.Exchange(), info, d.Bundle[own].Sealed)
 	if err != nil {
 		return ceremony.Share{}, "it does not open here"
 	}
@@ -256,7 +268,7 @@ func (k *Keeper) openShare(s *fsm.State, m fsm.Master, roster fsm.Roster, d deli
 	place, _ := ceremony.Place(roster, d.Custodian)
 	if share.Number != place || share.Verify(m.Commitments, int(m.Threshold)) != nil {
 		share.Wipe()
-		return ceremony.Share{}, "it does not verify against the genesis commitments"
+		return ceremony.Share{}, "it does not verify against the commitments in force"
 	}
 	return share, ""
 }
@@ -269,7 +281,7 @@ func (k *Keeper) gather(ctx context.Context, s *fsm.State, m fsm.Master, d deliv
 	}
 	defer k.unsealing.Release(1)
 	k.noticeLossLocked()
-	if k.Unsealed(k.plane.State()) == nil { // meanwhile
+	if k.hasAll(k.plane.State()) { // meanwhile
 		share.Wipe()
 		return int(m.Threshold), nil
 	}
@@ -288,80 +300,6 @@ func (k *Keeper) gather(ctx context.Context, s *fsm.State, m fsm.Master, d deliv
 	return have, k.unsealWith(ctx, s, m, d.Ceremony)
 }
 
-// unsealWith recovers the secret, checks the keys against what the genesis recorded, gives them to the HSM, and reports. Only
-// the committed report opens the guard.
-func (k *Keeper) unsealWith(ctx context.Context, s *fsm.State, m fsm.Master, id fsm.CeremonyID) error {
-	var shares []ceremony.Share
-	for _, share := range k.gathering.shares {
-		shares = append(shares, share)
-	}
-	secret, err := ceremony.Combine(shares, m.Commitments, int(m.Threshold))
-	if err != nil {
-		return fmt.Errorf("recovering the master: %w", err)
-	}
-	defer secret.Wipe()
-	master, err := hsm.DeriveMaster(secret, s.Cluster().ID, m.Generation)
-	if err != nil {
-		return err
-	}
-	defer master.Wipe()
-	if err := checkMaster(secret, master, m); err != nil {
-		return err
-	}
-	if err := k.importMaster(ctx, s, master); err != nil {
-		return err
-	}
-	return k.reportUnsealed(ctx, s, m.Generation, id)
-}
-
-func checkMaster(secret ceremony.Secret, master *hsm.Master, m fsm.Master) error {
-	check, err := master.Check()
-	if err != nil {
-		return err
-	}
-	backup, err := ceremony.BackupKey(secret, master.ClusterID, master.Generation)
-	if err != nil {
-		return err
-	}
-	if !bytes.Equal(backup.Recipient(), m.Backup) {
-		return errors.New("this node's state has another key for backups than the custodians' master: somebody changed it; compare the nodes with conclave log verify")
-	}
-	if !slices.EqualFunc(check.List(), m.Check, func(a, b []byte) bool { return string(a) == string(b) }) {
-		return errors.New("the recovered master does not have the recorded check values")
-	}
-	return nil
-}
-
-func (k *Keeper) importMaster(ctx context.Context, s *fsm.State, master *hsm.Master) error {
-	k.cfg.Guard.Purge()
-	var keep *hsm.Persistence
-	if k.cfg.PersistMaster {
-		keep = &hsm.Persistence{ClusterID: master.ClusterID, Generation: master.Generation, UnsealedAt: s.Applied()}
-	}
-	if err := k.cfg.Token.ImportMaster(ctx, master, keep); err != nil {
-		return fmt.Errorf("importing the master into the HSM: %w", err)
-	}
-	return nil
-}
-
-// reportUnsealed tells the cluster. If a seal order came between, the state machine refuses and the node seals again.
-func (k *Keeper) reportUnsealed(ctx context.Context, s *fsm.State, generation uint32, id fsm.CeremonyID) error {
-	r, err := k.plane.Report(ctx, fsm.RecordNodeUnsealed{
-		Node: k.plane.Node, Boot: k.plane.Boot, Generation: generation, Ceremony: id, Seen: s.Applied(),
-	})
-	if err != nil {
-		// Only a seal order that came between ends a kept master; an outage does not, and restore tries again.
-		var r *control.Refused
-		overtaken := errors.As(err, &r) && r.Code == fsm.CodeConflict
-		return errors.Join(fmt.Errorf("reporting the unseal: %w", err), k.cfg.Token.Seal(context.WithoutCancel(ctx), overtaken))
-	}
-	k.unsealedAt.Store(r.Index)
-	k.loss.Store(nil)
-	k.plane.Look()
-	k.log.Info("unsealed", "generation", generation, "index", r.Index)
-	return nil
-}
-
 // Rosters is the chain that a custodian's program follows, and the public half of the master.
 type Rosters struct {
 	ClusterID string
@@ -369,6 +307,8 @@ type Rosters struct {
 	Members   []fsm.RosterNode // now, with the keys that they have now, by this node's word alone
 	Master    fsm.Master
 	Mastered  bool
+	Drills    []fsm.Drill
+	Rotation  *Progress // nil: the master was never rotated
 	Index     uint64
 }
 
@@ -379,7 +319,7 @@ func (k *Keeper) Rosters(ctx context.Context, c policy.Principal) (Rosters, erro
 		return Rosters{}, err
 	}
 	m, mastered := s.Master()
-	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: fsm.Eligible(s), Master: m, Mastered: mastered, Index: s.Applied()}, nil
+	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: fsm.Eligible(s), Master: m, Mastered: mastered, Drills: s.Ceremonies().Drills(), Rotation: ProgressOf(s), Index: s.Applied()}, nil
 }
 
 // StartRoster proposes the next roster version, signed by one custodian.

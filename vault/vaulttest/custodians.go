@@ -70,7 +70,7 @@ func (c *Cluster) Unseal() {
 	c.must(err)
 	roster, _ := v.Replica.State().Roster()
 	for _, who := range c.Custodians[:Threshold] {
-		share, err := who.Share(c.ID, 1)
+		share, err := who.Share(roster)
 		c.must(err)
 		var bundle []ceremony.NodeShare
 		for _, n := range roster.Nodes {
@@ -140,9 +140,10 @@ func (c *Cluster) await(ok func(*fsm.State) bool) {
 func (c *Cluster) BackupKey() *ceremony.BackupIdentity {
 	c.t.Helper()
 	m, _ := c.started[0].Replica.State().Master()
+	roster, _ := c.started[0].Replica.State().Roster()
 	var shares []ceremony.Share
 	for _, who := range c.Custodians[:Threshold] {
-		share, err := who.Share(c.ID, m.Generation)
+		share, err := who.Share(roster)
 		c.must(err)
 		shares = append(shares, share)
 	}

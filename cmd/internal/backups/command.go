@@ -204,7 +204,7 @@ func opens(m backup.Manifest, who *custody.Holder) (string, error) {
 	if err := who.CheckRoot(m.Cluster, m.Rosters); err != nil {
 		return "", fmt.Errorf("custodian %s cannot vouch for this backup, which may be good: %w", who.Name(), err)
 	}
-	share, err := who.Share(m.Cluster, m.Master.Generation)
+	share, err := who.Share(m.Roster())
 	if err == nil {
 		defer share.Wipe()
 		err = share.Verify(m.Master.Commitments, int(m.Master.Threshold))

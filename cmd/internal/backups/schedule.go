@@ -69,6 +69,9 @@ type saved struct {
 	Index       uint64    `json:"index"`
 	Events      uint64    `json:"events"`      // of its lifecycle log
 	Restriction uint64    `json:"restriction"` // index of the last one that it has, or the file beside it
+	// Shares is the ceremony that dealt those which open it, and Generation that of their master.
+	Shares     fsm.CeremonyID `json:"shares,omitempty"`
+	Generation uint32         `json:"generation,omitempty"`
 	// Mounted is the directory, if that was on another file system than the node's data.
 	Mounted string `json:"mounted,omitempty"`
 }
@@ -194,7 +197,8 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 
 func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 	last, newest := s.latest(), from.State().Barriers().LastRestriction()
-	if last.Name == "" || newest <= last.Restriction { // a new backup may have what could not be saved beside the one before
+	// Under another master the file would not open with its backup, and would replace one that does.
+	if last.Name == "" || newest <= last.Restriction || last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration { // a new backup may have what could not be saved beside the one before
 		s.mu.Lock()
 		s.lacking = ""
 		s.mu.Unlock()
@@ -224,11 +228,16 @@ func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 	}
 }
 
-// due also says yes if the clock was wrong, then or now, and if the cluster has gone back behind the last backup.
+// due also says yes if the clock was wrong, then or now, if the cluster has gone back behind the last backup, and if other shares have come into force.
 func (s *Schedule) due(now time.Time, last saved, state *fsm.State) bool {
 	age := now.Sub(last.Time)
 	another := state.Applied() >= last.Index && state.Tree().Size < last.Events
-	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another)
+	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another || state.Applied() >= last.Index && last.Shares != dealing(state))
+}
+
+func dealing(s *fsm.State) fsm.CeremonyID {
+	roster, _ := s.Roster()
+	return roster.Dealing
 }
 
 // Names of files. Those of one node sort by time. The cluster is in them, because several may share a directory, and each has a node n1; and its epoch, because one that was restored from
@@ -257,6 +266,9 @@ func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*sav
 		return s.place.put(ctx, fresh.Name, func(ctx context.Context, w io.Writer) error {
 			m, err := from.SaveOwn(ctx, w)
 			fresh.Index, fresh.Events = m.Index, m.Log.Size
+			if err == nil {
+				fresh.Shares, fresh.Generation = m.Roster().Dealing, m.Master.Generation
+			}
 			return err
 		})
 	})

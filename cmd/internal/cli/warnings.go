@@ -57,9 +57,62 @@ func warningsOf(s *vaultpb.StatusReply, now time.Time) []string {
 			warn("node %s: %s; move its oldest files to an archive (conclave help audit), or raise usage_log.max_mib", n.GetId(), n.GetUsageTrouble())
 		}
 	}
-	all = append(all, DatacenterRisks(s)...)
+	all = slices.Concat(all, RotationWarnings(s), custodyWarnings(s, now), DatacenterRisks(s))
 	all = append(all, rosterRemarks(s.GetNodes(), s.GetRosterGone(), s.GetRosterVersion() > 0)...)
 	return append(all, backupWarnings(s.GetNodes(), now)...)
+}
+
+// RotationStep says what a rotation of the master waits for, and who does it.
+func RotationStep(r *vaultpb.Rotation) string {
+	switch fsm.Step(r.GetStep()) {
+	case fsm.StepUnseal:
+		if len(r.GetNodesWaiting()) > 0 {
+			return fmt.Sprintf("the new master has not reached %s; custodians give it with: conclave ceremony unseal --identity FILE", strings.Join(r.GetNodesWaiting(), ", "))
+		}
+		fallthrough
+	case fsm.StepRewrap:
+		return fmt.Sprintf("%d of %d versions of keys are rewrapped under the new master", r.GetVersions()-r.GetVersionsLeft(), r.GetVersions())
+	case fsm.StepBackup:
+		return "all keys are rewrapped, and older backups open with the old shares only; an administrator saves a new one, and has the former master erased: conclave ceremony retire-master --backup FILE"
+	case fsm.StepErase:
+		return fmt.Sprintf("the former master is not yet erased on %s; a node that is down does it when it is back", strings.Join(r.GetReceiptsMissing(), ", "))
+	}
+	return "the former master is destroyed; each custodian drops the old share: conclave ceremony forget --identity FILE"
+}
+
+// RotationWarnings say how far a rotation of the master is, and what holds it up; nothing when none is under way.
+func RotationWarnings(s *vaultpb.StatusReply) (all []string) {
+	if r := s.GetRotation(); r == nil || r.GetStep() == string(fsm.StepDone) {
+		return nil
+	}
+	for _, n := range s.GetNodes() {
+		if n.GetRotationTrouble() != "" {
+			all = append(all, fmt.Sprintf("node %s: %s; see: conclave help rotate-master", n.GetId(), quote.Line(n.GetRotationTrouble())))
+		}
+	}
+	return append([]string{RotationStep(s.GetRotation())}, all...)
+}
+
+// restartShown is for how long the status tells of a restart without custodians.
+const restartShown = time.Hour
+
+// custodyWarnings are about drills, and about restarts without custodians.
+func custodyWarnings(s *vaultpb.StatusReply, now time.Time) (all []string) {
+	for _, d := range s.GetDrillsOverdue() {
+		all = append(all, fmt.Sprintf("custodian %s last showed the share on %s; it is time for: conclave ceremony drill --identity FILE", d.GetCustodian(), date(d.GetAt().AsTime())))
+	}
+	for _, n := range s.GetNodes() {
+		switch why := quote.Line(n.GetRestartTrouble()); {
+		case why != "" && n.GetSealed():
+			all = append(all, fmt.Sprintf("node %s has not unsealed itself: %s", n.GetId(), why))
+		case why != "":
+			all = append(all, fmt.Sprintf("node %s would need custodians after a restart: %s; an unseal now mends that: conclave ceremony unseal", n.GetId(), why))
+		}
+		if at := n.GetRestartedAt(); at != nil && now.Sub(at.AsTime()) < restartShown {
+			all = append(all, fmt.Sprintf("node %s restarted at %s and was unsealed by another; if nobody restarted it: conclave help machine-stolen", n.GetId(), at.AsTime().Format("15:04 MST")))
+		}
+	}
+	return all
 }
 
 // standing are the nodes that stand so.

@@ -149,3 +149,16 @@ func TestARenewalReplacesBothFilesOrNone(t *testing.T) {
 		t.Errorf("the new key: %+v, %v", info, err)
 	}
 }
+
+func TestWarningsAboutTheMaster(t *testing.T) {
+	s := &vaultpb.StatusReply{
+		RosterVersion: 2, DrillsOverdue: []*vaultpb.CustodianDrill{{Custodian: "carol"}}, Rotation: &vaultpb.Rotation{Step: "rewrap", Versions: 10, VersionsLeft: 1},
+		Nodes: []*vaultpb.NodeStatus{{Id: "n1", RotationTrouble: "key k is not rewrapped"}, {Id: "n2", Sealed: true, RestartTrouble: "it was drained"}},
+	}
+	all := strings.Join(warningsOf(s, time.Now()), "\n")
+	for _, want := range []string{"custodian carol last showed", "9 of 10 versions", "node n1: key k is not rewrapped", "n2 has not unsealed itself: it was drained"} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no %q in:\n%s", want, all)
+		}
+	}
+}

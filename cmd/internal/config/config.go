@@ -41,7 +41,7 @@ type Config struct {
 	Cluster Endpoint `yaml:"cluster"`
 	Gossip  Endpoint `yaml:"gossip"`
 	HSM     HSM      `yaml:"hsm"`
-	// Seal: "ceremony" (default) needs custodians after every start; "persistent" keeps the master on the token.
+	// Seal: "peers" (default) needs another unsealed node after a restart; "ceremony" needs custodians after every start; "persistent" keeps the master on the token.
 	Seal string `yaml:"seal"`
 	// Peers gives cluster addresses of nodes that moved while the cluster was down; others are found by the replicated state.
 	Peers map[string]string `yaml:"peers"`
@@ -279,7 +279,7 @@ func readFile(path string) ([]byte, error) {
 
 // Parse is strict: an unknown field is an error that names its line.
 func Parse(b []byte) (Config, error) {
-	c := Config{Datacenter: "dc1", Seal: "ceremony", Network: "lan", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
+	c := Config{Datacenter: "dc1", Seal: "peers", Network: "lan", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
 	if err := checkPINShape(b); err != nil {
 		return Config{}, err
 	}
@@ -321,7 +321,7 @@ func (c Config) validate() error {
 		fieldError("node", fsm.ValidNodeID(c.Node)),
 		required("data_dir", c.DataDir), c.Traces.validate(),
 		endpoint("api", c.API, true), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
-		oneOf("seal", c.Seal, "ceremony", "persistent"), oneOf("network", c.Network, "lan", "wan"),
+		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", c.Network, "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),
 		c.HSM.validate(), c.Snap.validate(), c.UsageLog.validate(), c.Backup.validate(), peers(c.Peers), receivers(c.Syslog),
 	}

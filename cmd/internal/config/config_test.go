@@ -42,7 +42,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := config.Config{
-		Node: "n1", Datacenter: "dc1", DataDir: "data", Seal: "ceremony", Network: "lan",
+		Node: "n1", Datacenter: "dc1", DataDir: "data", Seal: "peers", Network: "lan",
 		API:     config.Endpoint{Bind: "127.0.0.1:7443", Advertise: "127.0.0.1:7443"},
 		Cluster: config.Endpoint{Bind: "127.0.0.1:7444", Advertise: "127.0.0.1:7444"},
 		HSM:     config.HSM{Type: "soft", PIN: config.PIN{File: "token.pin"}}, Log: config.Log{Level: "info", Format: "json"},
@@ -231,7 +231,7 @@ func TestRefused(t *testing.T) {
 		"advertising no port":            {with("api: {bind: \"127.0.0.1:1\", advertise: host}\n"), "api.advertise: address host: missing port"},
 		"advertising an empty port":      {with("api: {bind: \"127.0.0.1:1\", advertise: \"host:\"}\n"), "api.advertise: \"\" is no port"},
 		"advertising what is not bound":  {with("gossip: {advertise: \"a:1\"}\n"), "gossip.advertise without gossip.bind"},
-		"another seal":                   {with("seal: never\n"), "seal: \"never\"; use one of: ceremony, persistent"},
+		"another seal":                   {with("seal: never\n"), "seal: \"never\"; use one of: peers, ceremony, persistent"},
 		"another network":                {with("network: moon\n"), "network: \"moon\"; use one of: lan, wan"},
 		"another level":                  {with("log: {level: loud}\n"), "log.level: \"loud\""},
 		"another format":                 {with("log: {format: xml}\n"), "log.format: \"xml\""},

@@ -1,12 +1,9 @@
 package custody
 
 import (
-	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/fsm"
@@ -24,14 +20,15 @@ import (
 )
 
 // CeremonyCommand is "conclave ceremony": starting ceremonies and taking part in them.
-func CeremonyCommand(env Env) *cobra.Command {
+func CeremonyCommand(env Env, more ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "ceremony",
-		Short:      "Make the master key, unseal, sign a roster, appoint administrators",
+		Short:      "Make and rotate the master key, unseal, change custodians, appoint administrators",
 		Long:       `Custodians take part with their identity file; they need no certificate. An administrator opens the ceremony that makes the master key.`,
 		SuggestFor: []string{"operator"}, // Vault's word
 	}
 	cmd.AddCommand(genesisCommand(env), UnsealCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
+	cmd.AddCommand(append(more, changeCustodiansCommand(env), rotateMasterCommand(env), drillCommand(env), forgetCommand(env))...)
 	return cmd
 }
 
@@ -101,18 +98,21 @@ func afterGenesis(c *vaultpb.Ceremony, identities []string) string {
 	r := rosterOf(c.GetRoster())
 	if c.GetPhase() != string(fsm.PhaseDone) {
 		return fmt.Sprintf("The ceremony is open until %s. Next, %s take part, all at the same time and each on an own machine, with ca.crt and the addresses of your nodes:\n\n"+
-			"  export CONCLAVE_ADDR=HOST:PORT,… CONCLAVE_CACERT=ca.crt\n  conclave ceremony generate --identity FILE\n\nNo custodian and no lost share can be replaced later.\n\nEach of them must see this fingerprint:%s",
+			"  export CONCLAVE_ADDR=HOST:PORT,… CONCLAVE_CACERT=ca.crt\n  conclave ceremony generate --identity FILE\n\nEach of them must see this fingerprint:%s",
 			c.GetExpiresAt().AsTime().Format("15:04 MST"), custodianNames(r), strings.TrimSuffix(spoken(fsm.RosterHash(r)), "\n"))
 	}
 	return fmt.Sprintf("The master key is made. Each of %s has a share, and any %d of them open the cluster.\n\n"+
-		"Yours is in %s since now: copy that file to where you keep things for years. Copies from before the ceremony have no share. A lost share cannot be replaced.\n\nNext, %[2]d custodians open the cluster:\n\n  conclave ceremony unseal --identity %[4]s\n",
+		"Yours is in %s since now: copy that file to where you keep things for years. Copies from before the ceremony have no share.\n\nNext, %[2]d custodians open the cluster:\n\n  conclave ceremony unseal --identity %[4]s\n",
 		custodianNames(r), r.Threshold, strings.Join(identities, " and "), strings.Join(identities, " --identity "))
 }
 
-func afterRoster(c *vaultpb.Ceremony, identity string) string {
+func afterRoster(c *vaultpb.Ceremony, change RosterChange, identity string) string {
 	r := rosterOf(c.GetRoster())
 	if c.GetPhase() != string(fsm.PhaseDone) {
 		return fmt.Sprintf("Roster version %d is signed by %d of %d custodians. Next, another one runs the same command.\n%s", r.Version, len(r.Signatures), r.Threshold, orByID(c.GetId()))
+	}
+	if change.Restart != 0 && len(change.Admit) == 0 {
+		return fmt.Sprintf("Roster version %d is in force. A node restarts without custodians within: %s.\n", r.Version, never(r.RestartWithin()))
 	}
 	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give the new ones their shares:\n\n  conclave ceremony unseal --identity %s\n", r.Version, nodeNames(r), r.Threshold, identity)
 }
@@ -158,7 +158,7 @@ type custodianConn struct {
 func (c custodianConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	err := c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 	if node := kind.Metadata(err)[kind.MetaNode]; status.Code(err) == codes.Unauthenticated && node != "" { // else this program did not accept the node
-		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s, neither from the roster in force nor from a ceremony that an administrator has opened. If a ceremony is open, somebody else's card may stand there under this name: tell the other custodians to say no", c.holder.Name()),
+		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s, neither from the roster in force nor from an open ceremony. The others may have replaced this identity. If a ceremony is open, somebody else's card may stand there under this name: tell the other custodians to say no", c.holder.Name()),
 			map[string]string{kind.MetaNode: node, kind.MetaTry: "conclave custodian show FILE   (which cluster the identity is for; then look at CONCLAVE_ADDR and CONCLAVE_CACERT, or ask an administrator whether the ceremony is open)"})
 	}
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline {
@@ -182,7 +182,7 @@ func genesisCommand(env Env) *cobra.Command {
 		Short: "Make the master key, and give each custodian a share of it",
 		Long: `An administrator opens the ceremony with --threshold and --custodian. Then every custodian takes part with --identity, each on a machine of his own and all at the same time. The program adds randomness to the key, verifies the share, and stores it in the identity file.
 
-The master key is made once, and no custodian and no lost share can be replaced later: choose more people than the threshold.
+Choose more people than the threshold: a lost share can be replaced only while as many as the threshold are left.
 
 Before anything is signed you are asked whether the custodians are the right people, and all see the same fingerprint. In scripts, give it with --roster.`,
 		Args: cobra.NoArgs,
@@ -338,7 +338,7 @@ func rosterCommand(env Env) *cobra.Command {
 	var keys []string
 	var ceremony string
 	cmd := &cobra.Command{
-		Use:   "roster [--admit NODE…] [--leave-out NODE…] --identity FILE…",
+		Use:   "roster [--admit NODE…] [--leave-out NODE…] [--restart-within TIME] --identity FILE…",
 		Short: "Sign which nodes get shares",
 		Long: `A new node gets no share until the custodians have signed a roster that names its keys. Each custodian compares the fingerprint of these keys with what "conclave health --config FILE" shows on the node's machine, for instance on the telephone.
 
@@ -357,12 +357,20 @@ The first custodian opens the ceremony, and the others run the same command to s
 				if err != nil {
 					return err
 				}
-				return env.PrintText(newCeremonyView(held), afterRoster(held, f.files[0]))
+				return env.PrintText(newCeremonyView(held), afterRoster(held, change, f.files[0]))
 			})
 		},
 	}
 	cmd.Flags().StringSliceVar(&change.Admit, "admit", nil, "`nodes` to put into the roster with the keys they have now")
 	cmd.Flags().StringSliceVar(&change.LeaveOut, "leave-out", nil, "`nodes` to leave out of the roster although they are members")
+	cmd.Flags().Func("restart-within", "for how long after it was last heard a node gets its restart key back: a `time` from 1m to 168h, or never", func(text string) (err error) {
+		if change.Restart = fsm.NoRestart; text != "never" {
+			if change.Restart, err = time.ParseDuration(text); err != nil || change.Restart < fsm.MinRestart || change.Restart > fsm.MaxRestart {
+				return errors.New("it is a time from 1m to 168h, or never")
+			}
+		}
+		return nil
+	})
 	registerChoice(cmd, &ceremony)
 	cmd.Flags().StringArrayVar(&keys, "key", nil, "`fingerprint` of a node to admit, as its machine shows it (repeatable); without it you are asked")
 	f.register(cmd)
@@ -401,7 +409,7 @@ func abortCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "abort ID --reason TEXT",
 		Short: "End an open ceremony; the reason goes into its minutes",
-		Long: `An administrator ends the ceremony that makes the master key. That of a roster or an appointment is ended by the custodian who began it (--identity), and by nobody else.
+		Long: `An administrator ends the ceremony that makes the master key. Any other is ended by the custodian who began it (--identity), and by nobody else.
 
 Nobody ends an unseal. Whoever is against a ceremony does not sign, and an hour later its time is over.`,
 		Args: cobra.ExactArgs(1),
@@ -421,141 +429,4 @@ Nobody ends an unseal. Whoever is against a ceremony does not sign, and an hour 
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
 	f.register(cmd)
 	return cmd
-}
-
-// ceremonyView is a ceremony as it is printed: who, where, what is still missing. Sealed shares and Feldman commitments are left
-// out: they are for programs, and the commitments hide the master computationally only.
-type ceremonyView struct {
-	ID         string           `json:"id"`
-	Purpose    string           `json:"purpose"`
-	Phase      string           `json:"phase"`
-	Reason     string           `json:"reason"`
-	StartedBy  string           `json:"started_by"`
-	StartedAt  string           `json:"started_at"`
-	ExpiresAt  string           `json:"expires_at"`
-	EndedAt    *string          `json:"ended_at"`
-	Cluster    string           `json:"cluster"`
-	Dealer     string           `json:"dealer"`
-	Threshold  uint32           `json:"threshold"`
-	Roster     string           `json:"roster_sha256"`
-	Nodes      []string         `json:"nodes"`
-	Custodians []memberView     `json:"custodians"`
-	Generation uint32           `json:"master_generation"`
-	Check      []string         `json:"check_values"`
-	Verdicts   []verdictView    `json:"verdicts"`
-	Unsealed   []string         `json:"unsealed"`
-	Steps      []map[string]any `json:"steps"`
-}
-
-type memberView struct {
-	Name         string `json:"name"`
-	Committed    bool   `json:"committed"`
-	Revealed     bool   `json:"revealed"`
-	Acknowledged bool   `json:"acknowledged"`
-	Signed       bool   `json:"signed"`
-}
-
-type verdictView struct {
-	Custodian string `json:"custodian"`
-	Node      string `json:"node"`
-	Accepted  bool   `json:"accepted"`
-	Reason    string `json:"reason"`
-	At        string `json:"at"`
-}
-
-// commandOf are the purposes that have another name in the log than the command.
-var commandOf = map[fsm.Purpose]string{fsm.PurposeGenesis: "generate", fsm.PurposeAppointment: "appoint"}
-
-// recordedAs is the purpose in the log that a person named as the command.
-func recordedAs(purpose string) string {
-	for recorded, command := range commandOf {
-		if command == purpose {
-			return string(recorded)
-		}
-	}
-	return purpose
-}
-
-func registerPurpose(cmd *cobra.Command, purpose *string) {
-	cmd.Flags().StringVar(purpose, "purpose", "", "only of this kind: generate, unseal, roster or appoint")
-}
-
-// ForPeople has the names that people type. Programs get those of the log.
-func (v ceremonyView) ForPeople() any {
-	steps := make([]map[string]any, len(v.Steps))
-	for i := range steps {
-		steps[i] = maps.Clone(v.Steps[i])
-		if steps[i]["action"] == v.Purpose { // it began
-			steps[i]["action"], steps[i]["detail"] = "start", strings.TrimPrefix(fmt.Sprint(steps[i]["detail"]), "purpose="+v.Purpose+" ")
-		}
-	}
-	v.Steps, v.Purpose = steps, cmp.Or(commandOf[fsm.Purpose(v.Purpose)], v.Purpose)
-	return v
-}
-
-// Columns puts what may be long last.
-func (ceremonyView) Columns() map[string][]string {
-	return map[string][]string{
-		"custodians": {"name", "committed", "revealed", "acknowledged", "signed"}, "verdicts": {"custodian", "node", "accepted", "at", "reason"}, "steps": {"at", "who", "action", "detail"},
-	}
-}
-
-func stamp(t *timestamppb.Timestamp) string {
-	if t == nil {
-		return ""
-	}
-	return t.AsTime().Format(time.RFC3339Nano)
-}
-
-func newCeremonyView(c *vaultpb.Ceremony) ceremonyView {
-	v := ceremonyView{
-		ID: c.GetId(), Purpose: c.GetPurpose(), Phase: c.GetPhase(), Reason: c.GetReason(), StartedBy: c.GetStartedBy(),
-		StartedAt: stamp(c.GetStartedAt()), ExpiresAt: stamp(c.GetExpiresAt()), Dealer: c.GetDealer(),
-		Nodes: []string{}, Custodians: []memberView{}, Check: []string{}, Verdicts: []verdictView{}, Unsealed: []string{}, Steps: []map[string]any{},
-	}
-	if c.GetEndedAt() != nil {
-		ended := stamp(c.GetEndedAt())
-		v.EndedAt = &ended
-	}
-	v.Unsealed = append(v.Unsealed, c.GetUnsealed()...)
-	v.Generation = c.GetDeal().GetGeneration()
-	for _, check := range c.GetDeal().GetCheck() {
-		v.Check = append(v.Check, hex.EncodeToString(check))
-	}
-	v.addRoster(ceremonyOf(c))
-	for _, s := range c.GetVerdicts() {
-		v.Verdicts = append(v.Verdicts, verdictView{s.GetCustodian(), s.GetNode(), s.GetAccepted(), s.GetReason(), stamp(s.GetAt())})
-	}
-	for _, s := range c.GetSteps() {
-		v.Steps = append(v.Steps, map[string]any{
-			"at": stamp(s.GetAt()), "index": s.GetIndex(), "who": s.GetWho(), "action": s.GetAction(), "detail": s.GetDetail(),
-		})
-	}
-	return v
-}
-
-// addRoster fills in who takes part; an unseal has no roster of its own.
-func (v *ceremonyView) addRoster(c fsm.Ceremony) {
-	if len(c.Roster.Custodians) == 0 {
-		return
-	}
-	hash := fsm.RosterHash(c.Roster)
-	v.Cluster, v.Threshold, v.Roster = c.Roster.ClusterID, c.Roster.Threshold, hex.EncodeToString(hash[:])
-	for _, n := range c.Roster.Nodes {
-		v.Nodes = append(v.Nodes, string(n.ID))
-	}
-	signed := map[fsm.CustodianName]bool{}
-	for _, s := range c.Roster.Signatures {
-		signed[s.Custodian] = true
-	}
-	if c.Appointment != nil {
-		signed = map[fsm.CustodianName]bool{}
-		for _, s := range c.Appointment.Signatures {
-			signed[s.Custodian] = true
-		}
-	}
-	for _, m := range c.Roster.Custodians {
-		e, committed := entryOf(c, m.Name)
-		v.Custodians = append(v.Custodians, memberView{string(m.Name), committed, e.Revealed, e.Acknowledged, signed[m.Name]})
-	}
 }

@@ -106,7 +106,7 @@ func listCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the last ceremonies, and who has signed",
-		Long:  `Each custodian may have one roster and one appointment open. "conclave ceremony status ID" shows the whole of one.`,
+		Long:  `Each custodian may have one of each kind open. "conclave ceremony status ID" shows the whole of one.`,
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {

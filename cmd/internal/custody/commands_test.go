@@ -442,7 +442,7 @@ func TestHintsFitCustodians(t *testing.T) {
 	writeFile(t, card, ceremony.EncodePublic(p.cards[0])+"\n", 0o600)
 	other := filepath.Join(t.TempDir(), "bob.pub")
 	writeFile(t, other, ceremony.EncodePublic(p.cards[1])+"\n", 0o600)
-	try("cannot be replaced", "ceremony", "generate", "--threshold", "2", "--custodian", card, "--custodian", other)
+	try("conclave help custodians", "ceremony", "generate", "--threshold", "2", "--custodian", card, "--custodian", other)
 
 	readable := filepath.Join(t.TempDir(), "ca.crt")
 	writeFile(t, readable, "-----BEGIN CERTIFICATE-----\n", 0o644)

@@ -113,6 +113,8 @@ type Options struct {
 	// Confirm puts a question to the people here, who say yes (nil) or no. nil: nobody is here, which is a no, but in a genesis, where nobody is asked then.
 	// It returns when ctx ends.
 	Confirm func(ctx context.Context, question string) error
+	// NoWait ends the program where it would wait for other people.
+	NoWait bool
 	// Script: no person reads what is shown, and flags are the answers.
 	Script bool
 }

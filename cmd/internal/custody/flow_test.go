@@ -234,12 +234,12 @@ func TestGenesisRefusesAChangingCeremony(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c, p := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob")
 			start(t, c, 2, p)
-			o := quick()
-			o.Pause = func(ctx context.Context) error {
-				c.lie = func(m *vaultpb.Ceremony) { lie(c, m) }
-				return ctx.Err()
+			after := func(said string) {
+				if strings.Contains(said, "committed") {
+					c.lie = func(m *vaultpb.Ceremony) { lie(c, m) }
+				}
 			}
-			if _, err := custody.Genesis(within(t), c.api, p.holders, o, nil); !errors.Is(err, custody.ErrShown) {
+			if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), after); !errors.Is(err, custody.ErrShown) {
 				t.Fatal(err)
 			}
 		})
@@ -288,7 +288,7 @@ func TestGenesisWithTheAgreedRoster(t *testing.T) {
 	}
 }
 
-// A program that was interrupted after it committed has lost its contribution, and says so.
+// A program that was interrupted after it committed finds its contribution again.
 func TestGenesisInterruptedBeforeTheReveal(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	start(t, c, 2, p)
@@ -299,13 +299,8 @@ func TestGenesisInterruptedBeforeTheReveal(t *testing.T) {
 	if _, err := custody.Genesis(ctx, c.api, alice, o, nil); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	o = quick()
-	o.Confirm = func(_ context.Context, question string) error {
-		t.Errorf("asked for nothing: %s", question)
-		return nil
-	}
-	_, err := custody.Genesis(within(t), c.api, alice, o, nil)
-	if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ceremony abort") {
+	done, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.holders[1]}, quick(), nil)
+	if err != nil || done.GetPhase() != string(fsm.PhaseDone) {
 		t.Fatal(err)
 	}
 }
@@ -422,7 +417,6 @@ func TestUnsealChecksTheShareFirst(t *testing.T) {
 	}{
 		"commitments": {func(m *vaultpb.Master) { m.Commitments[1] = m.Commitments[0] }, custody.ErrShown},
 		"threshold":   {func(m *vaultpb.Master) { m.Threshold = 1 }, custody.ErrShown},
-		"generation":  {func(m *vaultpb.Master) { m.Generation = 2 }, ceremony.ErrNoShare},
 	} {
 		c.master = lie.master
 		if _, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
@@ -562,7 +556,7 @@ func TestTheQuestionHasWhatCounts(t *testing.T) {
 			t.Errorf("question %d has the ceremony's fingerprint, or the last lacks it:\n%s", i+1, q)
 		}
 	}
-	for _, want := range []string{"alice, bob, carol", "any 2 of them", "can be replaced"} {
+	for _, want := range []string{"alice, bob, carol", "any 2 of them"} {
 		if !strings.Contains(questions[4], want) {
 			t.Errorf("no %q in the last question:\n%s", want, questions[4])
 		}
@@ -696,7 +690,7 @@ func TestUnsealWithACopyFromAnAbortedCeremony(t *testing.T) {
 	if len(c.given) != 0 {
 		t.Error("the share was given")
 	}
-	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{old}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "nobody can replace the share") {
+	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{old}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "the others replace the share") {
 		t.Errorf("taking part with that copy when all is done: %v", err)
 	}
 }
@@ -736,9 +730,11 @@ func TestAnIdentityThatCannotBeWritten(t *testing.T) {
 	_, err := custody.Genesis(within(t), c.api, p.holders, o, nil)
 	says("before the ceremony", err)
 	free()
-	o = quick()
-	o.Pause = func(ctx context.Context) error { block(); return ctx.Err() }
-	_, err = custody.Genesis(within(t), c.api, p.holders, o, nil)
+	_, err = custody.Genesis(within(t), c.api, p.holders, quick(), func(said string) {
+		if strings.Contains(said, "sent its contribution") {
+			block()
+		}
+	})
 	says("after the deal", err, "run this command again")
 	free()
 	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}, quick(), nil); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -13,8 +14,9 @@ import (
 
 // RosterChange is what custodians change about the nodes of the roster.
 type RosterChange struct {
-	Admit    []string // with the keys that they have now
-	LeaveOut []string // although they are members: they are to leave
+	Admit    []string      // with the keys that they have now
+	LeaveOut []string      // although they are members: they are to leave
+	Restart  time.Duration // see fsm.Roster.Restart; 0: as it is
 }
 
 // Roster signs the next roster version. It has the nodes that are to be admitted, so that custodians' programs give them shares, and not those that left the cluster or are to
@@ -70,6 +72,7 @@ func (s standing) inForce(next fsm.Roster, holders []*Holder) error {
 func nextRoster(t talk, s standing, change RosterChange) (next fsm.Roster, admitted []fsm.RosterNode, err error) {
 	next = s.current()
 	next.Version, next.Previous, next.Signatures, next.Nodes = next.Version+1, fsm.RosterHash(next), nil, nil
+	next.Restart = cmp.Or(change.Restart, next.Restart)
 	for _, name := range change.LeaveOut {
 		if !slices.ContainsFunc(s.current().Nodes, func(n fsm.RosterNode) bool { return string(n.ID) == name }) || slices.Contains(change.Admit, name) {
 			return next, nil, fmt.Errorf("%w: node %q cannot be left out: roster version %d does not have it, or it is to be admitted", ErrCeremony, name, s.current().Version)
@@ -100,7 +103,7 @@ func nextRoster(t talk, s standing, change RosterChange) (next fsm.Roster, admit
 	}
 	// In one order, whatever the order of the flags: each custodian's program makes the roster anew, and signs its hash.
 	slices.SortFunc(next.Nodes, func(a, b fsm.RosterNode) int { return cmp.Compare(a.ID, b.ID) })
-	if len(next.Nodes) == len(s.current().Nodes) && !slices.ContainsFunc(next.Nodes, func(n fsm.RosterNode) bool { return !contains(s.current().Nodes, n) }) {
+	if next.RestartWithin() == s.current().RestartWithin() && len(next.Nodes) == len(s.current().Nodes) && !slices.ContainsFunc(next.Nodes, func(n fsm.RosterNode) bool { return !contains(s.current().Nodes, n) }) {
 		return next, nil, fmt.Errorf("%w: roster version %d has these nodes already", ErrCeremony, s.current().Version)
 	}
 	return next, admitted, nil
@@ -128,6 +131,9 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 	}
 	still := func(ctx context.Context, t talk) error { return f.still(ctx, t, open) }
 	about := fmt.Sprintf("You sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them open the cluster\n\n", f.next.Version, nodeNames(f.next), custodianNames(f.next), f.next.Threshold)
+	if within := f.next.RestartWithin(); within != f.former.RestartWithin() {
+		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", never(within), never(f.former.RestartWithin()))
+	}
 	for _, n := range admitted {
 		if err := f.compared(ctx, nodeQuestion{n, about, still}); err != nil {
 			return nil, err
@@ -144,10 +150,20 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 	return open, nil
 }
 
+func never(within time.Duration) string {
+	if within == 0 {
+		return "never"
+	}
+	return within.String()
+}
+
 // leaving says which nodes get no share any more, and what few are good for.
 func (f rosterFlow) leaving() string {
 	gone := f.former
 	gone.Nodes = slices.DeleteFunc(slices.Clone(gone.Nodes), func(n fsm.RosterNode) bool { return contains(f.next.Nodes, n) })
+	if len(gone.Nodes) == 0 {
+		return ""
+	}
 	text := fmt.Sprintf("  Out of it: %s\n\n", nodeNames(gone))
 	if len(f.next.Nodes) < 3 {
 		text += "With fewer than three nodes the cluster stops when one of them does.\n\n"
@@ -308,94 +324,4 @@ func (s standing) outsiders() []NodeReport {
 
 func contains(nodes []fsm.RosterNode, n fsm.RosterNode) bool {
 	return slices.ContainsFunc(nodes, n.Equal)
-}
-
-// The conversions here are the custodian's own: those of package transport would link the server into the command line.
-
-// each converts a list.
-func each[A, B any](list []A, convert func(A) B) []B {
-	var out []B
-	for _, item := range list {
-		out = append(out, convert(item))
-	}
-	return out
-}
-
-func custodianOf(c *vaultpb.Custodian) fsm.Custodian {
-	return fsm.Custodian{Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey()}
-}
-
-func custodianMessage(c fsm.Custodian) *vaultpb.Custodian {
-	return &vaultpb.Custodian{Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey}
-}
-
-func nodeOf(n *vaultpb.RosterNode) fsm.RosterNode {
-	return fsm.RosterNode{ID: fsm.NodeID(n.GetId()), ExchangeKey: n.GetExchangeKey(), IdentityKey: n.GetIdentityKey()}
-}
-
-func nodeViewOf(v *vaultpb.NodeView) fsm.View {
-	return fsm.View{
-		Node: fsm.NodeID(v.GetNode()), Index: v.GetIndex(), Roster: hashOf(v.GetRoster()),
-		Members: each(v.GetMembers(), func(m *vaultpb.ViewMember) fsm.ViewMember {
-			return fsm.ViewMember{RosterNode: nodeOf(m.GetNode()), Leaving: m.GetLeaving()}
-		}),
-	}
-}
-
-func signatureOf(s *vaultpb.RosterSignature) fsm.RosterSignature {
-	return fsm.RosterSignature{Custodian: fsm.CustodianName(s.GetCustodian()), Signature: s.GetSignature()}
-}
-
-// hashOf accepts 32 bytes; anything else becomes a hash that is no roster's, and fails where it is compared.
-func hashOf(b []byte) (hash [32]byte) {
-	if len(b) == len(hash) {
-		return [32]byte(b)
-	}
-	return hash
-}
-
-func rosterOf(r *vaultpb.Roster) fsm.Roster {
-	return fsm.Roster{
-		Version: r.GetVersion(), ClusterID: r.GetClusterId(), Threshold: r.GetThreshold(), Previous: hashOf(r.GetPrevious()),
-		Custodians: each(r.GetCustodians(), custodianOf), Nodes: each(r.GetNodes(), nodeOf), Signatures: each(r.GetSignatures(), signatureOf),
-	}
-}
-
-// rosterMessage is of a roster that nobody has signed yet.
-func rosterMessage(r fsm.Roster) *vaultpb.Roster {
-	return &vaultpb.Roster{
-		Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Previous: r.Previous[:], Custodians: each(r.Custodians, custodianMessage),
-		Nodes: each(r.Nodes, func(n fsm.RosterNode) *vaultpb.RosterNode {
-			return &vaultpb.RosterNode{Id: string(n.ID), ExchangeKey: n.ExchangeKey, IdentityKey: n.IdentityKey}
-		}),
-	}
-}
-
-// ceremonyOf converts what a custodian checks; times and minutes stay behind.
-func ceremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
-	out := fsm.Ceremony{
-		ID: fsm.CeremonyID(c.GetId()), Purpose: fsm.Purpose(c.GetPurpose()), Phase: fsm.Phase(c.GetPhase()), Reason: c.GetReason(),
-		Nonce: c.GetNonce(), Roster: rosterOf(c.GetRoster()), Dealer: fsm.NodeID(c.GetDealer()), DealerCommitment: c.GetDealerCommitment(),
-		ExpiresAt: fsm.TimeOf(c.GetExpiresAt().AsTime()),
-		Commitments: each(c.GetCommitments(), func(e *vaultpb.EntropyCommitment) fsm.EntropyCommitment {
-			return fsm.EntropyCommitment{
-				Custodian: fsm.CustodianName(e.GetCustodian()), Commitment: e.GetCommitment(), Revealed: e.GetRevealed(), Acknowledged: e.GetAcknowledged(),
-			}
-		}),
-		Verdicts: each(c.GetVerdicts(), func(v *vaultpb.ShareVerdict) fsm.ShareVerdict {
-			return fsm.ShareVerdict{Custodian: fsm.CustodianName(v.GetCustodian()), Node: fsm.NodeID(v.GetNode()), Accepted: v.GetAccepted(), Reason: v.GetReason()}
-		}),
-	}
-	if a := c.GetAppointment(); a != nil {
-		out.Appointment = &fsm.Appointment{Signatures: each(a.GetSignatures(), signatureOf)}
-	}
-	if d := c.GetDeal(); d != nil {
-		out.Deal = &fsm.Deal{
-			Generation: d.GetGeneration(), Commitments: d.GetCommitments(), Check: d.GetCheck(), Transcript: hashOf(d.GetTranscript()), Backup: d.GetBackup(),
-			Shares: each(d.GetShares(), func(s *vaultpb.SealedShare) fsm.SealedShare {
-				return fsm.SealedShare{Custodian: fsm.CustodianName(s.GetCustodian()), Ciphertext: s.GetCiphertext()}
-			}),
-		}
-	}
-	return out
 }

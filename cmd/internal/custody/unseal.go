@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -21,6 +22,8 @@ const requestNonceBytes = 32
 type UnsealReport struct {
 	Ceremony string       `json:"ceremony"`
 	Nodes    []NodeReport `json:"nodes"`
+
+	rotating bool // nodes that wait may serve with the former master
 }
 
 // NodeReport is a node's last word. A node that did not answer has neither Have nor Need, and says why in Reason.
@@ -57,7 +60,11 @@ func (r UnsealReport) text() string {
 		fmt.Fprintf(&b, "Unsealed: %s. Keys can be used there.\n", strings.Join(open, ", "))
 	}
 	if len(waiting) > 0 {
-		fmt.Fprintf(&b, "Still sealed: %s. Next, %d more of the custodians:\n\n  conclave ceremony unseal --identity FILE\n", strings.Join(waiting, ", "), missing)
+		still := "sealed"
+		if r.rotating {
+			still = "without the new master"
+		}
+		fmt.Fprintf(&b, "Still %s: %s. Next, %d more of the custodians:\n\n  conclave ceremony unseal --identity FILE\n", still, strings.Join(waiting, ", "), missing)
 	}
 	return b.String()
 }
@@ -85,7 +92,7 @@ func Unseal(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 	if err != nil {
 		return nil, err
 	}
-	u := &unseal{talk: t, standing: s, recipients: s.recipients(), report: &UnsealReport{Nodes: s.outsiders()}}
+	u := &unseal{talk: t, standing: s, recipients: s.recipients(), report: &UnsealReport{Nodes: s.outsiders(), rotating: s.master.GetRotation().GetStep() == string(fsm.StepUnseal)}}
 	for _, n := range u.report.Nodes {
 		say.sayf("node %s: %s", n.Node, n.Reason)
 	}
@@ -116,7 +123,7 @@ type unseal struct {
 
 // give takes one holder through: check the cluster, open the ceremony, seal the share to each node, hand over the bundle.
 func (u *unseal) give(ctx context.Context, h *Holder) error {
-	share, err := u.share(h)
+	share, err := u.standing.share(h)
 	if err != nil {
 		return err
 	}
@@ -128,7 +135,7 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 	if err != nil {
 		return err
 	}
-	bundle, err := u.bundle(h, id, share)
+	bundle, err := u.standing.bundle(h, id, share, u.recipients)
 	if err != nil {
 		return err
 	}
@@ -142,12 +149,15 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 
 // share opens the holder's share, once the roster chain starts at its pin, and checks it against the master in force: a node that
 // shows another master would only learn a share of no use to it, but the custodian should hear of it.
-func (u *unseal) share(h *Holder) (ceremony.Share, error) {
-	s := u.standing
+func (s standing) share(h *Holder) (ceremony.Share, error) {
 	if err := s.knows(h); err != nil {
 		return ceremony.Share{}, err
 	}
-	share, err := h.Share(s.clusterID(), s.master.GetGeneration())
+	share, err := h.Share(s.current())
+	if errors.Is(err, ceremony.ErrNoShare) && s.current().Dealing != "" {
+		return ceremony.Share{}, fmt.Errorf("%w: %s is a copy from before the shares were dealt anew, on %s: take a later one. If there is none, the others replace the share: conclave help custodians",
+			ceremony.ErrNoShare, h.path, s.master.GetDealtAt().AsTime().Format(time.DateOnly))
+	}
 	if err != nil {
 		return ceremony.Share{}, err
 	}
@@ -180,13 +190,13 @@ func (u *unseal) start(ctx context.Context, h *Holder) (fsm.CeremonyID, error) {
 	return fsm.CeremonyID(c.GetId()), nil
 }
 
-func (u *unseal) bundle(h *Holder, id fsm.CeremonyID, share ceremony.Share) ([]ceremony.NodeShare, error) {
+func (s standing) bundle(h *Holder, id fsm.CeremonyID, share ceremony.Share, to []fsm.RosterNode) ([]ceremony.NodeShare, error) {
 	encoded := share.Encode()
 	defer clear(encoded)
 	var bundle []ceremony.NodeShare
-	for _, n := range u.recipients {
+	for _, n := range to {
 		sealed, err := ceremony.SealToNode(n.ExchangeKey, ceremony.Info{
-			ClusterID: u.standing.clusterID(), Ceremony: id, Node: n.ID, Custodian: h.Name(), Purpose: ceremony.PurposeShare,
+			ClusterID: s.clusterID(), Ceremony: id, Node: n.ID, Custodian: h.Name(), Purpose: ceremony.PurposeShare,
 		}, encoded)
 		if err != nil {
 			return nil, err

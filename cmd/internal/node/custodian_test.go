@@ -139,9 +139,9 @@ func (w *world) ask(p *process, who *ceremony.Identity) (fsm.CeremonyID, error) 
 // bundle seals a custodian's share to nodes of the roster: all of them, or the named ones.
 func (w *world) bundle(p *process, who *ceremony.Identity, id fsm.CeremonyID, only ...fsm.NodeID) []ceremony.NodeShare {
 	w.t.Helper()
-	share, err := who.Share(w.clusterID(), 1)
-	w.must(err)
 	roster, _ := p.replica.State().Roster()
+	share, err := who.Share(roster)
+	w.must(err)
 	var out []ceremony.NodeShare
 	for _, n := range roster.Nodes {
 		if len(only) > 0 && !slices.Contains(only, n.ID) {

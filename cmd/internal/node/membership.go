@@ -33,6 +33,8 @@ const (
 	backupFile = "backup.json"
 	// givenUpFile says why the node can never start again.
 	givenUpFile = "given-up"
+	// restartFile has the master of a node with seal: peers, under a key that no disk has.
+	restartFile = "restart"
 	// livedFile says when the cluster was last in use with this node.
 	livedFile = "lived"
 )

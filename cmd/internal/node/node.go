@@ -33,6 +33,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/replica"
+	"github.com/conclave-vault/conclave/vault/seal"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
 
@@ -255,7 +256,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Node: fsm.NodeID(n.cfg.Node), Boot: boot, Version: n.version, ClusterAddr: n.cfg.Cluster.Advertise, APIAddr: n.cfg.API.Advertise,
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
-		PersistMaster: n.cfg.Seal == "persistent", Disk: n.disk, Now: time.Now, Logger: n.log,
+		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, restartFile), Disk: n.disk, Now: time.Now, Logger: n.log,
 	}
 	if n.cfg.Backup.Wanted() {
 		n.backups = backups.NewSchedule(n.cfg.Backup, n.cfg.Node, filepath.Join(n.cfg.DataDir, backupFile), n.log)

@@ -56,14 +56,12 @@ func (r *restoration) rehearse(ctx context.Context, files []string) (done rehear
 	}
 	defer func() { err = errors.Join(err, r.wipe()) }()
 	began := time.Now()
-	content, key, err := r.open(q, answers, func(secret ceremony.Secret) error {
-		master, err := hsm.DeriveMaster(secret, r.saved.Cluster, r.saved.Master.Generation)
-		if err != nil {
-			return err
-		}
-		defer master.Wipe()
-		return r.token.ImportMaster(ctx, master, nil)
+	var master *hsm.Master
+	content, key, err := r.open(q, answers, func(secret ceremony.Secret) (err error) {
+		master, err = hsm.DeriveMaster(secret, r.saved.Cluster, r.saved.Master.Generation)
+		return err
 	})
+	defer master.Wipe()
 	if err != nil {
 		return done, err
 	}
@@ -85,7 +83,7 @@ func (r *restoration) rehearse(ctx context.Context, files []string) (done rehear
 		}
 		done.Events++
 	}
-	err = r.tryKeys(ctx, state, &done)
+	err = r.tryKeys(ctx, state, master, &done)
 	done.Seconds = time.Since(began).Seconds()
 	return done, err
 }
@@ -93,9 +91,25 @@ func (r *restoration) rehearse(ctx context.Context, files []string) (done rehear
 // tellEvery is how often long work says how far it is.
 const tellEvery = 10 * time.Second
 
-// tryKeys opens every version that the backup has material of.
-func (r *restoration) tryKeys(ctx context.Context, state *fsm.State, done *rehearsed) error {
+// tryKeys opens every version that the backup has material of. In the middle of a rotation some are under the former master.
+func (r *restoration) tryKeys(ctx context.Context, state *fsm.State, master *hsm.Master, done *rehearsed) error {
+	if err := r.tryUnder(ctx, state, master, done); err != nil || state.Rotation().Left(state) == 0 {
+		return err
+	}
+	former, err := ceremony.OpenFormer(master, state.Rotation().Former)
+	if err != nil {
+		return fmt.Errorf("%d versions of keys are wrapped under the former master, which does not open: %w", state.Rotation().Left(state), err)
+	}
+	defer former.Wipe()
+	done.Keys = 0
+	return r.tryUnder(ctx, state, former, done)
+}
+
+func (r *restoration) tryUnder(ctx context.Context, state *fsm.State, master *hsm.Master, done *rehearsed) error {
 	const atOnce = 1000
+	if err := r.token.ImportMaster(ctx, master, nil); err != nil {
+		return err
+	}
 	all, told := state.CountKeys().Living, time.Now()
 	for after := fsm.KeyName(""); ; {
 		keys := state.Keys("", after, atOnce)
@@ -104,8 +118,8 @@ func (r *restoration) tryKeys(ctx context.Context, state *fsm.State, done *rehea
 		}
 		for _, k := range keys {
 			for _, v := range k.Versions {
-				if len(v.Blob) == 0 {
-					continue // destroyed, for ever
+				if len(v.Blob) == 0 || v.Generation%2 != master.Generation%2 {
+					continue // destroyed, or for the other master
 				}
 				err := guard.Opens(ctx, guard.KeysOf(r.token), guard.Wrapped(r.saved.Cluster, k, v))
 				if ctx.Err() != nil {

@@ -174,7 +174,7 @@ func TestAWrongShareIsRefusedAtOnceAndNamed(t *testing.T) {
 		entry := w.node("n2")
 		id, err := w.ask(entry, alice)
 		w.must(err)
-		share, err := bob.Share(w.clusterID(), 1)
+		share, err := bob.Share(fsm.Roster{ClusterID: w.clusterID()})
 		w.must(err)
 		var wrong []ceremony.NodeShare
 		roster, _ := first.replica.State().Roster()

@@ -49,15 +49,16 @@ type world struct {
 	keys       sync.Map // fsm.Fingerprint → crypto.PrivateKey, of clients
 
 	// Set before nodes start. tune and alter change what a node is made with.
-	backups    map[fsm.NodeID]config.Backup
-	places     map[fsm.NodeID]string // datacenters; "dc1" where none is given
-	witness    fsm.NodeID
-	persistent bool
-	dev        bool // the cluster is marked so: its classes take keys without hardware
-	tune       func(*cluster.Config)
-	alter      func(*process, *vault.Config)
-	disk       func(*os.File) error // makes usage logs durable; nil: an fsync
-	files      bool                 // raft's storage is in files, and the disk is looked at, as in the program
+	backups map[fsm.NodeID]config.Backup
+	places  map[fsm.NodeID]string // datacenters; "dc1" where none is given
+	witness fsm.NodeID
+
+	persistent, peers bool // the setting seal; else it is ceremony
+	dev               bool // the cluster is marked so: its classes take keys without hardware
+	tune              func(*cluster.Config)
+	alter             func(*process, *vault.Config)
+	disk              func(*os.File) error // makes usage logs durable; nil: an fsync
+	files             bool                 // raft's storage is in files, and the disk is looked at, as in the program
 
 	storage map[fsm.NodeID]*cluster.Storage
 	copied  map[fsm.NodeID]string // data directories that are not the first of their nodes
@@ -124,6 +125,8 @@ func (w *world) config(id fsm.NodeID) config.Config {
 	seal := "ceremony"
 	if w.persistent {
 		seal = "persistent"
+	} else if w.peers {
+		seal = "peers"
 	}
 	name := string(id)
 	dir, copied := w.copied[id]

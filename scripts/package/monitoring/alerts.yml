@@ -42,6 +42,28 @@ groups:
           summary: "{{ $labels.instance }} is sealed."
           description: Call the custodians. See conclave help unseal.
 
+      - alert: ConclaveRestartedWithoutCustodians
+        expr: time() - max by (member) (conclave_member_restarted_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} has restarted, and another node has unsealed it."
+          description: If nobody restarted it, somebody else has the machine. See conclave help machine-stolen.
+
+      - alert: ConclaveDrillOverdue
+        expr: max(conclave_drills_overdue) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A custodian has not shown the share for 180 days.
+          description: conclave status says who. See conclave help custodians.
+
+      - alert: ConclaveRotationUnfinished
+        expr: max(conclave_master_rotating) == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The former master is not erased yet.
+          description: conclave status says what is missing. See conclave help rotate-master.
+
       - alert: ConclaveNoLease
         expr: conclave_serving == 0 and conclave_sealed == 0 and conclave_should_serve == 1
         for: 2m

@@ -1,0 +1,120 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/backup"
+)
+
+// RetireCommand is `conclave ceremony retire-master`, the end of a rotation. It stands here because its work is the backup.
+func RetireCommand(env *cli.Env) *cobra.Command {
+	var file string
+	var noWait bool
+	cmd := &cobra.Command{
+		Use: "retire-master --backup FILE", Args: cobra.NoArgs,
+		Short: "After rotate-master: save a backup, and have every node erase the former master",
+		Long: `Wait until every key is rewrapped, save a backup in FILE and verify it; if FILE exists, it is only verified. Then every node erases the former master, and what is wrapped under it, and gives a receipt.
+
+Older backups open only with the old shares. It takes an administrator or an operator, and no custodian. If you are interrupted, run the same command again.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := env.Client()
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			s, err := await(cmd.Context(), env, c, func(step fsm.Step) bool { return noWait || !step.Wraps() })
+			if err != nil {
+				return err
+			}
+			if step := fsm.Step(s.GetRotation().GetStep()); step.Wraps() {
+				return kind.New(kind.Ceremony, "not yet: "+cli.RotationStep(s.GetRotation()), map[string]string{kind.MetaTry: "conclave status"})
+			} else if step == fsm.StepBackup {
+				if err := retire(cmd, env, c, s, file); err != nil {
+					return err
+				}
+			}
+			if s, err = await(cmd.Context(), env, c, func(step fsm.Step) bool { return noWait || step == fsm.StepDone }); err != nil {
+				return err
+			}
+			return env.PrintText(s.GetRotation(), retired(s.GetRotation()))
+		},
+	}
+	cmd.Flags().StringVar(&file, "backup", "", "`file` for the new backup, or one that was saved after the last key was rewrapped")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "wait neither for the rewrapping nor for the receipts")
+	_ = cmd.MarkFlagRequired("backup")
+	return cmd
+}
+
+// await says how far the rotation is, until it is at a step.
+func await(ctx context.Context, env *cli.Env, c *client.Client, reached func(fsm.Step) bool) (*vaultpb.StatusReply, error) {
+	const pause = 500 * time.Millisecond
+	for told := ""; ; {
+		s, err := c.Status(ctx, &vaultpb.StatusRequest{})
+		switch {
+		case err != nil:
+			return nil, err
+		case s.GetRotation() == nil:
+			return nil, kind.New(kind.Ceremony, "there is no former master", map[string]string{kind.MetaTry: "custodians make a new one first: conclave help rotate-master"})
+		case reached(fsm.Step(s.GetRotation().GetStep())):
+			return s, nil
+		}
+		if now := strings.Join(cli.RotationWarnings(s), "\n"); now != told {
+			fmt.Fprintln(env.Stderr(), now)
+			told = now
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("the rotation goes on without this program; run it again: %w", ctx.Err())
+		}
+	}
+}
+
+// retire gives the order, with a backup that is whole and opens with the new shares.
+func retire(cmd *cobra.Command, env *cli.Env, c *client.Client, s *vaultpb.StatusReply, file string) error {
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
+		if err := env.Create(file, func(w io.Writer) error {
+			_, err := c.SaveBackup(cmd.Context(), &counted{Writer: w, tell: progress(env.Stderr())})
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	f, err := backup.Open(file)
+	if err != nil {
+		return kind.New(kind.NotVerified, "nothing was erased: "+err.Error(), nil)
+	}
+	defer f.Close()
+	m, sum := f.Manifest(), f.Sum()
+	if m.Cluster != s.GetCluster() || m.Epoch != s.GetEpoch() || m.Master.Generation != s.GetMasterGeneration() || m.Since > 0 || !m.InRoster() {
+		return kind.New(kind.NotVerified, fmt.Sprintf("nothing was erased: %s is no whole backup of this cluster under master generation %d, by a node of the roster", file, s.GetMasterGeneration()),
+			map[string]string{kind.MetaTry: "the name of a file that does not exist yet"})
+	}
+	fmt.Fprintf(env.Stderr(), "%s is whole and unchanged, and opens with the new shares\n", file)
+	_, err = c.RetireMaster(cmd.Context(), &vaultpb.RetireMasterRequest{Generation: s.GetRotation().GetFormerGeneration(), BackupSha256: sum[:], BackupIndex: m.Index})
+	return err
+}
+
+func retired(r *vaultpb.Rotation) string {
+	if r.GetStep() != string(fsm.StepDone) {
+		return cli.RotationStep(r) + "\n"
+	}
+	text := fmt.Sprintf("Master generation %d is destroyed. Receipts: %s.\n", r.GetFormerGeneration(), strings.Join(r.GetReceipts(), ", "))
+	if len(r.GetExcept()) > 0 {
+		text += fmt.Sprintf("No receipt of %s, which left: wipe their disks and tokens.\n", strings.Join(r.GetExcept(), ", "))
+	}
+	return text + "\nNext, each custodian drops the old share: conclave ceremony forget --identity FILE\n"
+}

@@ -1,0 +1,375 @@
+package custody
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// Change is what custodians change about themselves, or about the master. Without a reason it is whatever another custodian has begun.
+type Change struct {
+	NewMaster bool
+	Reason    string
+	Add       []fsm.Custodian
+	Remove    []string
+	Threshold uint32 // 0: as it is
+	TTL       time.Duration
+}
+
+func (c Change) purpose() fsm.Purpose {
+	if c.NewMaster {
+		return fsm.PurposeRotation
+	}
+	return fsm.PurposeCustodians
+}
+
+// of returns who the custodians are after the change, and how many of them are needed.
+func (c Change) of(r fsm.Roster) (all []fsm.Custodian, threshold uint32, err error) {
+	all = slices.Clone(r.Custodians)
+	for _, name := range c.Remove {
+		i := slices.IndexFunc(all, func(who fsm.Custodian) bool { return string(who.Name) == name })
+		if i < 0 {
+			return nil, 0, badUsage("there is no custodian %s; they are %s", name, custodianNames(r))
+		}
+		all = slices.Delete(all, i, i+1)
+	}
+	for _, card := range c.Add {
+		if slices.ContainsFunc(all, func(who fsm.Custodian) bool { return who.Name == card.Name }) {
+			return nil, 0, badUsage("%s is a custodian already; for a new identity file of the same person add: --remove %[1]s", card.Name)
+		}
+		all = append(all, card)
+	}
+	slices.SortFunc(all, func(a, b fsm.Custodian) int { return cmp.Compare(a.Name, b.Name) }) // in one order, whatever that of the flags
+	if threshold = cmp.Or(c.Threshold, r.Threshold); int(threshold) > len(all) {
+		return nil, 0, badUsage("a threshold of %d cannot be met by %d custodians: add one, or give --threshold", threshold, len(all))
+	}
+	return all, threshold, nil
+}
+
+// leadsTo reports whether a ceremony does what was asked for here, to the roster before it.
+func (c Change) leadsTo(before fsm.Roster, shown fsm.Ceremony) bool {
+	all, threshold, err := c.of(before)
+	return err == nil && shown.Motive == c.Reason && shown.Roster.Threshold == threshold && slices.EqualFunc(all, shown.Roster.Custodians, fsm.Custodian.Equal)
+}
+
+// Changed is where a change stands when this program has done its part.
+type Changed struct {
+	Ceremony *vaultpb.Ceremony
+	Chain    []fsm.Roster      // up to the roster in force
+	Waiting  string            // for whom, while it is open
+	Rotation *vaultpb.Rotation // of a new master that is in force
+}
+
+// Dialer connects as one of the holders.
+type Dialer func(*Holder) (vaultpb.CeremoniesClient, error)
+
+// ChangeShares takes part in a ceremony that deals new shares, and begins it if there is a reason and none is open for it. Present custodians sign and give their shares;
+// those of the next roster get theirs. After a rotation these go to the nodes at once. Called again after an interruption, it goes on.
+func ChangeShares(ctx context.Context, dial Dialer, holders []*Holder, change Change, o Options, say Progress) (Changed, error) {
+	// A newcomer is nobody to the cluster before the ceremony is open, and who leaves is nobody after it.
+	api, err := dial(holders[max(0, slices.IndexFunc(holders, func(h *Holder) bool { return len(h.Shares()) > 0 }))])
+	if err != nil {
+		return Changed{}, err
+	}
+	f := &changeFlow{dealing: dealing{talk: newTalk(api, o, say)}, change: change}
+	shown, err := f.begin(ctx, holders)
+	if err != nil {
+		return Changed{}, err
+	}
+	if len(f.participants) > 0 {
+		if f.api, err = dial(f.participants[0].Holder); err != nil {
+			return Changed{}, err
+		}
+	} else {
+		f.o.NoWait = true
+	}
+	if shown, err = f.run(ctx, shown); err != nil {
+		return Changed{}, err
+	}
+	out := Changed{Ceremony: shown, Chain: f.before.chain, Waiting: f.missing(ceremonyOf(shown))}
+	if shown.GetPhase() != string(fsm.PhaseDone) || len(f.participants) == 0 {
+		return out, nil
+	}
+	return out, f.afterwards(ctx, &out)
+}
+
+// changeFlow is one program's part in such a ceremony.
+type changeFlow struct {
+	dealing
+	change Change
+}
+
+// begin finds or opens the ceremony, and has people agree to it.
+func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Ceremony, error) {
+	s, err := readFresh(ctx, f.talk)
+	if err != nil {
+		return nil, err
+	}
+	f.before = &s
+	for _, h := range holders {
+		if ceremony.CheckMember(s.current(), h.Public()) == nil {
+			if _, pinned := h.Pinned(s.clusterID()); !pinned && len(h.Shares()) == 0 {
+				continue // a copy without a share: it may get a new one, and decides nothing
+			}
+			f.givers, err = append(f.givers, h), s.knows(h)
+		} else if _, pinned := h.Pinned(s.clusterID()); pinned {
+			err = h.CheckPin(s.clusterID(), s.chain)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	shown, err := f.choose(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f.first = ceremonyOf(shown)
+	for _, h := range holders {
+		if absent := ceremony.CheckMember(f.first.Roster, h.Public()); absent == nil {
+			f.participants = append(f.participants, newParticipant(h))
+		} else if !slices.Contains(f.givers, h) && f.first.Phase != fsm.PhaseDone {
+			return nil, absent
+		}
+	}
+	if f.first.Phase == fsm.PhaseDone {
+		return shown, nil
+	}
+	if err := cmp.Or(f.follows(), f.ready()); err != nil {
+		return nil, err
+	}
+	return shown, f.agreeToChange(ctx, holders)
+}
+
+// sameDay is for how long the command that began a ceremony, given again, means that ceremony and no other.
+const sameDay = 24 * time.Hour
+
+// choose returns the ceremony that is meant: an open one, one that has just ended, or a new one.
+func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
+	reply, err := persist(ctx, f.talk, f.api.ListCeremonies, &vaultpb.ListCeremoniesRequest{Purpose: string(f.change.purpose())})
+	if err != nil {
+		return nil, fmt.Errorf("reading the ceremonies: %w", err)
+	}
+	var open []*vaultpb.Ceremony
+	var ended *vaultpb.Ceremony // the last one
+	chain := f.before.chain
+	for _, shown := range reply.GetCeremonies() {
+		c := ceremonyOf(shown)
+		before := chain[min(max(2, int(c.Roster.Version))-2, len(chain)-1)]
+		switch {
+		case f.o.Ceremony != "" && f.o.Ceremony != shown.GetId(), f.change.Reason != "" && !f.change.leadsTo(before, c):
+		case c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted:
+			if ended == nil || ended.GetId() != string(f.before.current().Dealing) || c.Roster.Version > f.before.current().Version {
+				ended = shown
+			}
+		case f.expired(c) == nil:
+			open = append(open, shown)
+		}
+	}
+	recent := f.o.Now().Sub(ended.GetEndedAt().AsTime()) < sameDay || f.change.NewMaster && f.before.master.GetRotation().GetStep() != string(fsm.StepDone)
+	switch {
+	case len(open) == 1 || len(open) > 1 && f.change.Reason != "":
+		return open[0], nil
+	case len(open) > 1:
+		began := each(open, func(c *vaultpb.Ceremony) string { return c.GetId() + " by " + fsm.Actor(c.GetStartedBy()).Name() })
+		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, ", "))
+	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing):
+		return ended, nil
+	case f.change.Reason != "" && f.o.Ceremony == "":
+		return f.start(ctx)
+	case ended.GetPhase() == string(fsm.PhaseAborted) && recent:
+		return nil, aborted(ceremonyOf(ended))
+	}
+	return nil, fmt.Errorf("%w: none is open. A custodian begins one with: conclave ceremony %s --reason TEXT --identity FILE", ErrCeremony, f.change.purpose())
+}
+
+func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
+	all, threshold, err := f.change.of(f.before.current())
+	if err != nil {
+		return nil, err
+	}
+	in := &vaultpb.StartChangeRequest{
+		RequestId: newRequestID(), Threshold: threshold, Custodians: each(all, custodianMessage), NewMaster: f.change.NewMaster, Reason: f.change.Reason, Ttl: durationpb.New(f.change.TTL),
+	}
+	reply, err := persist(ctx, f.talk, f.api.StartChange, in)
+	if err != nil {
+		return nil, fmt.Errorf("opening the ceremony: %w", err)
+	}
+	if !f.change.leadsTo(f.before.current(), ceremonyOf(reply.GetCeremony())) {
+		return nil, fmt.Errorf("%w: the ceremony was started with other custodians or another threshold", ErrShown)
+	}
+	f.say.sayf("ceremony %s is open", reply.GetCeremony().GetId())
+	return reply.GetCeremony(), nil
+}
+
+// follows checks that the next roster changes nothing but custodians and master, and that the dealing node may be given shares.
+func (f *changeFlow) follows() error {
+	c, s := f.first, f.before
+	meant := s.current().Next(fsm.StartChange{ID: c.ID, Custodians: c.Roster.Custodians, Threshold: c.Roster.Threshold, NewMaster: f.change.NewMaster},
+		func(n fsm.RosterNode) bool { return s.stays(n) })
+	if err := fsm.ValidRoster(c.Roster); err != nil { // people read its names to each other
+		return fmt.Errorf("%w: %w", ErrShown, err)
+	}
+	switch {
+	case c.Purpose != f.change.purpose() || c.ID == "" || fsm.RosterHash(meant) != fsm.RosterHash(c.Roster):
+		return fmt.Errorf("%w: the roster of ceremony %s does not follow version %d with the same nodes", ErrShown, c.ID, s.current().Version)
+	case c.Phase == fsm.PhaseShares && !slices.ContainsFunc(s.recipients(), func(n fsm.RosterNode) bool { return n.ID == c.Dealer }):
+		return fmt.Errorf("%w: node %s deals the shares, and is down or gone. Whoever began the ceremony ends it (conclave ceremony abort %s), and begins another", ErrCeremony, c.Dealer, c.ID)
+	}
+	return nil
+}
+
+// agreeToChange has people look before anything is signed or given. A script that has named the change itself has nothing to compare.
+func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error {
+	hash, text := fsm.RosterHash(f.first.Roster), describeChange(f.before.chain, f.first)
+	agreed := func(h *Holder) bool { // before an interruption
+		signed := slices.ContainsFunc(f.first.Roster.Signatures, func(s fsm.RosterSignature) bool {
+			return ceremony.VerifySignature(h.Public().SigningKey, fsm.RosterMessage(hash), s.Signature) == nil
+		})
+		return signed || slices.ContainsFunc(h.Shares(), func(s ceremony.StoredShare) bool { return s.Roster == hash })
+	}
+	switch {
+	case f.o.Roster != "" && !isFingerprint(f.o.Roster, hash):
+		return fmt.Errorf("%w: the ceremony has the fingerprint %s, expected is %s", ErrShown, fsm.Fingerprint(hash).Spoken("-"), f.o.Roster)
+	case f.o.Roster != "", f.o.Script && f.change.Reason != "" && len(f.givers) > 0, !slices.ContainsFunc(holders, func(h *Holder) bool { return !agreed(h) }):
+		f.say.lines(text)
+		return nil
+	}
+	question := "Is this what was agreed? And has another custodian read you these two lines from their own screen, in person or by telephone?"
+	if f.change.Reason != "" {
+		question = "Is this what was agreed? Read these two lines to the others when they come."
+	}
+	if err := f.asks(ctx, text+"\n"+question, f.still); err != nil {
+		return fmt.Errorf("%w; in scripts: --roster FINGERPRINT", err)
+	}
+	return nil
+}
+
+// describeChange says what custodians agree to: all of it, in few lines.
+func describeChange(chain []fsm.Roster, c fsm.Ceremony) string {
+	before, next := chain[len(chain)-1], c.Roster
+	var b strings.Builder
+	if c.Purpose == fsm.PurposeRotation {
+		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, nodeNames(next))
+	} else {
+		b.WriteString("  New shares of the same master.\n")
+	}
+	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive), custodianNames(before), before.Threshold, custodianNames(next), next.Threshold)
+	if comes := others(next, before); len(comes) > 0 {
+		fmt.Fprintf(&b, "  New identity files: %s\n", strings.Join(comes, ", "))
+	}
+	if int(next.Threshold) == len(next.Custodians) {
+		b.WriteString("  Beware: one lost identity file then loses every key for good.\n")
+	}
+	if out := outside(chain, next); out != "" {
+		fmt.Fprintf(&b, "  Beware: %s\n", out)
+	}
+	fmt.Fprintf(&b, "  Fingerprint of this ceremony:%s", strings.TrimSuffix(spoken(fsm.RosterHash(next)), "\n"))
+	return b.String()
+}
+
+// others are the custodians of one roster whose identities another does not have.
+func others(of, in fsm.Roster) (names []string) {
+	for _, who := range of.Custodians {
+		if !slices.ContainsFunc(in.Custodians, who.Equal) {
+			names = append(names, string(who.Name))
+		}
+	}
+	return names
+}
+
+// outside warns if identities that are out of the next roster were once dealt enough shares of its master; empty if they were not.
+func outside(chain []fsm.Roster, next fsm.Roster) string {
+	for _, r := range chain {
+		if out := others(r, next); max(r.Generation, 1) == next.Generation && len(out) >= int(r.Threshold) {
+			return fmt.Sprintf("the old identity files of %s together still have the master. Only a new master helps: conclave ceremony rotate-master", strings.Join(out, ", "))
+		}
+	}
+	return ""
+}
+
+// consent signs the next roster as a present custodian, and gives his share to the dealing node.
+func (g *dealing) consent(ctx context.Context, c fsm.Ceremony, h *Holder) error {
+	share, err := g.before.share(h)
+	if err != nil {
+		return err
+	}
+	defer share.Wipe()
+	dealer := slices.DeleteFunc(g.before.recipients(), func(n fsm.RosterNode) bool { return n.ID != c.Dealer })
+	bundle, err := g.before.bundle(h, c.ID, share, dealer)
+	if err != nil || len(bundle) != 1 {
+		return cmp.Or(err, fmt.Errorf("%w: node %s gets no share", ErrShown, c.Dealer))
+	}
+	in := &vaultpb.ConsentRequest{
+		Ceremony: string(c.ID), Custodian: string(h.Name()), RosterSignature: h.Sign(fsm.RosterMessage(fsm.RosterHash(c.Roster))),
+		Sealed: bundle[0].Sealed, Signature: h.Sign(ceremony.BundleMessage(c.ID, h.Name(), bundle)),
+	}
+	if _, err := persist(ctx, g.talk, g.api.Consent, in); err != nil {
+		return fmt.Errorf("giving the present share to node %s: %w", c.Dealer, err)
+	}
+	g.say.sayf("%s signed, and gave the present share to node %s", h.Name(), c.Dealer)
+	return nil
+}
+
+// afterwards has the holders remember the new roster. A new master goes to the nodes, and its rewrapping is watched.
+func (f *changeFlow) afterwards(ctx context.Context, out *Changed) error {
+	s, err := readFresh(ctx, f.talk) // one node's word is not enough: the roster of an aborted ceremony is signed, too
+	if err != nil {
+		return err
+	}
+	if s.current().Dealing != f.first.ID {
+		return fmt.Errorf("%w: the shares in force are not those of ceremony %s", ErrShown, f.first.ID)
+	}
+	var holders []*Holder
+	for _, p := range f.participants {
+		if err := cmp.Or(p.holds(f.first), p.follow(s.chain)); err != nil {
+			return fmt.Errorf("custodian %s: %w", p.Name(), err)
+		}
+		holders = append(holders, p.Holder)
+	}
+	out.Chain = s.chain
+	f.say.sayf("the new shares are in force")
+	if !f.change.NewMaster {
+		return nil
+	}
+	if r := s.master.GetRotation(); len(r.GetNodesWaiting()) > 0 || fsm.Step(r.GetStep()).Wraps() {
+		if _, err := Unseal(ctx, f.api, holders, f.o, f.say); err != nil {
+			return fmt.Errorf("the new master is in force, but not every node has it; run this command again: %w", err)
+		}
+	}
+	return f.watch(ctx, out)
+}
+
+// watch says how far the rewrapping is, until it has ended.
+func (f *changeFlow) watch(ctx context.Context, out *Changed) error {
+	for told := ""; ; {
+		reply, err := persist(ctx, f.talk, f.api.GetRosters, &vaultpb.GetRostersRequest{})
+		if err != nil {
+			return fmt.Errorf("reading how far the rotation is: %w", err)
+		}
+		out.Rotation = reply.GetMaster().GetRotation()
+		if f.o.NoWait || !fsm.Step(out.Rotation.GetStep()).Wraps() {
+			return nil
+		}
+		if told == "" {
+			f.say.sayf("the nodes go on by themselves, and you may leave (Ctrl-C); if they stand still, conclave status says why")
+		}
+		if now := cli.RotationStep(out.Rotation); now != told {
+			f.say.sayf("%s", now)
+			told = now
+		}
+		if err := f.o.Pause(ctx); err != nil {
+			return fmt.Errorf("the rotation goes on without this program; see conclave status: %w", err)
+		}
+	}
+}

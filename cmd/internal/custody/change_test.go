@@ -1,0 +1,169 @@
+package custody_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
+)
+
+func (c *cluster) changes(t *testing.T, change custody.Change, o custody.Options, holders ...*custody.Holder) (custody.Changed, error) {
+	t.Helper()
+	return custody.ChangeShares(within(t), func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }, holders, change, o, nil)
+}
+
+func noWait() custody.Options { o := quick(); o.NoWait = true; return o }
+
+// replacing has alice begin to replace carol by dave.
+func replacing(t *testing.T, newMaster bool) (*cluster, *people, custody.Change) {
+	t.Helper()
+	c, p, d := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "dave")
+	hold(t, c, 2, p)
+	p.holders, p.paths["dave"] = append(p.holders, d.holders...), d.paths["dave"]
+	begun, err := c.changes(t, custody.Change{NewMaster: newMaster, Reason: "carol leaves", Remove: []string{"carol"}, Add: d.cards}, noWait(), p.holders[0])
+	if err != nil || begun.Waiting != "1 more of bob, carol" {
+		t.Fatalf("it waits for %q: %v", begun.Waiting, err)
+	}
+	return c, p, custody.Change{NewMaster: newMaster}
+}
+
+// Nobody is there at the same time as anybody else, and each run of the program begins with the file.
+func TestCustodiansComeOneAfterAnother(t *testing.T) {
+	for _, newMaster := range []bool{false, true} {
+		c, p, join := replacing(t, newMaster)
+		if _, err := c.changes(t, join, quick(), p.open(t, "carol")); err != nil { // who leaves waits for nobody
+			t.Fatal(err)
+		}
+		eventually := within(t)
+		for step := c.state().Rotation().Step(c.state()); len(c.state().Rosters()) == 1 || step.Wraps(); step = c.state().Rotation().Step(c.state()) {
+			for _, name := range []string{"dave", "bob", "alice"} {
+				if _, err := c.changes(t, join, noWait(), p.open(t, name)); err != nil || eventually.Err() != nil {
+					t.Fatalf("%s: %v", name, err)
+				}
+			}
+		}
+		if _, err := custody.Unseal(within(t), c.api, []*custody.Holder{p.open(t, "dave"), p.open(t, "bob")}, quick(), nil); err != nil || c.Node("n2").Seal.Ready() != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestACandidateMayDoNothingElse(t *testing.T) {
+	c, p, _ := replacing(t, false)
+	dave := c.as(t, p.holders[3])
+	open, _ := c.state().Ceremonies().Open(fsm.PurposeCustodians)
+	request := func() string { return string(vaulttest.Request()) }
+	_, began := dave.StartChange(within(t), &vaultpb.StartChangeRequest{RequestId: request(), Reason: "mine"})
+	_, appointed := dave.StartAppointment(within(t), &vaultpb.StartAppointmentRequest{RequestId: request(), Name: "eve", Csr: requested(t, "eve").CSR})
+	_, ended := dave.AbortCeremony(within(t), &vaultpb.AbortCeremonyRequest{RequestId: request(), Ceremony: string(open.ID), Reason: "no"})
+	_, byAdministrator := c.api.StartChange(within(t), &vaultpb.StartChangeRequest{RequestId: request(), Reason: "mine"})
+	_, endedByAdministrator := c.api.AbortCeremony(within(t), &vaultpb.AbortCeremonyRequest{RequestId: request(), Ceremony: string(open.ID), Reason: "no"})
+	for i, err := range []error{began, appointed, ended, byAdministrator, endedByAdministrator} {
+		if kind.Of(err) != kind.Denied {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+}
+
+func TestNoShareGoesToAChangeThatIsShownWrong(t *testing.T) {
+	c, p, join := replacing(t, false)
+	c.refuse = func(method string) error {
+		if strings.HasSuffix(method, "/Consent") {
+			t.Error("the share was given")
+		}
+		return nil
+	}
+	for name, lie := range map[string]func(*vaultpb.Ceremony){
+		"another key of the dealer": func(m *vaultpb.Ceremony) { m.Roster.Nodes[0].ExchangeKey = make([]byte, 65) },
+		"a node left out":           func(m *vaultpb.Ceremony) { m.Roster.Nodes = m.Roster.Nodes[:1] },
+		"a new master":              func(m *vaultpb.Ceremony) { m.Roster.Generation = 2 },
+		"a dealer from outside":     func(m *vaultpb.Ceremony) { m.Dealer = "n9" },
+		"another fingerprint":       func(m *vaultpb.Ceremony) { m.Roster.Threshold = 3 },
+	} {
+		open, _ := c.state().Ceremonies().Open(fsm.PurposeCustodians)
+		o := quick()
+		if name == "another fingerprint" {
+			o.Roster = fsm.Fingerprint(fsm.RosterHash(open.Roster)).String()
+		}
+		c.lie = lie
+		if _, err := c.changes(t, join, o, p.holders[1]); !errors.Is(err, custody.ErrShown) && !errors.Is(err, custody.ErrCeremony) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	c.lie = nil
+	if _, err := c.changes(t, join, custody.Options{Script: true}, p.holders[1]); err == nil || !strings.Contains(err.Error(), "--roster") {
+		t.Errorf("a script that has compared nothing: %v", err)
+	}
+}
+
+func TestItSaysWhenOnlyANewMasterHelps(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol", "dave")
+	hold(t, c, 2, p)
+	for i, step := range []struct {
+		change custody.Change
+		warned bool
+	}{
+		{custody.Change{Remove: []string{"dave"}}, false},
+		{custody.Change{Remove: []string{"carol"}}, true}, // both have shares of the genesis
+		{custody.Change{NewMaster: true}, false},
+	} {
+		o, asked := noWait(), ""
+		o.Confirm = func(_ context.Context, question string) error { asked = question; return nil }
+		step.change.Reason = "the same words"
+		if done, err := c.changes(t, step.change, custody.Options{Confirm: o.Confirm, Pause: o.Pause}, p.holders[:max(2, 3-i)]...); err != nil || len(done.Chain) != i+2 {
+			t.Fatalf("change %d: %d rosters, %v", i, len(done.Chain), err)
+		}
+		if strings.Contains(asked, "carol, dave together still have the master") != step.warned || rows(asked) > 23 {
+			t.Errorf("change %d:\n%s", i, asked)
+		}
+	}
+}
+
+func TestOldSharesAreKeptUntilSomebodySaysSo(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
+	hold(t, c, 2, p)
+	copied := p.open(t, "alice")
+	if _, err := c.changes(t, custody.Change{Reason: "fresh shares"}, quick(), p.holders...); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := custody.Drill(within(t), c.api, []*custody.Holder{copied}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "a copy from before") {
+		t.Errorf("a drill with an old copy: %v", err)
+	}
+	e := &terminal{t: t, cluster: c, answers: []string{"no", "yes"}}
+	for _, left := range []int{2, 1} {
+		err := e.run("ceremony", "forget", "--identity", p.paths["alice"])
+		if has := len(p.open(t, "alice").Shares()); has != left || (err == nil) != (left == 1) {
+			t.Errorf("%d shares are left, want %d: %v", has, left, err)
+		}
+	}
+	e.must("ceremony", "drill", "--identity", p.paths["alice"])
+	if m, _ := c.state().Master(); !slices.ContainsFunc(m.Drills, func(d fsm.Drill) bool { return d.Custodian == "alice" }) {
+		t.Errorf("drills: %v", m.Drills)
+	}
+}
+
+// The signing key alone passes no drill: that is what somebody has who has lost his share.
+func TestADrillNeedsTheShare(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
+	hold(t, c, 2, p)
+	roster, _ := c.state().Roster()
+	bobs, err := p.holders[1].Share(roster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := vaulttest.Request()
+	message := fsm.DrillMessage(roster, "alice", id)
+	proof, _ := bobs.Prove(message)
+	_, err = c.as(t, p.holders[0]).Drill(within(t), &vaultpb.DrillRequest{RequestId: string(id), Custodian: "alice", Proof: proof, Signature: p.holders[0].Sign(message)})
+	if m, _ := c.state().Master(); err == nil || len(m.Drills) > 0 {
+		t.Errorf("drills %v: %v", m.Drills, err)
+	}
+}

@@ -1,0 +1,106 @@
+package custody
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+)
+
+const changeHelp = `
+
+One custodian begins, with --reason and what is to change. The others give --identity alone: as many of the present custodians as the threshold, and everybody who is to get a share. Each is shown the change and its fingerprint first; in scripts, give that with --roster.
+
+Nothing changes until the last new share is stored. If you are interrupted, run the same command again. See: conclave help `
+
+func changeCustodiansCommand(env Env) *cobra.Command {
+	return changeCommand(env, Change{}, &cobra.Command{
+		Use:   "change-custodians [--reason TEXT --add PUBFILE… --remove NAME… --threshold K] --identity FILE…",
+		Short: "Give other people shares of the same master, or change the threshold",
+		Long: "Deal new shares of the same master. Old shares do not mix with them, so fewer old ones than the old threshold are worth nothing. Whoever has as many still has the master: then only rotate-master helps." +
+			changeHelp + "custodians",
+	})
+}
+
+func rotateMasterCommand(env Env) *cobra.Command {
+	return changeCommand(env, Change{NewMaster: true}, &cobra.Command{
+		Use: "rotate-master [--reason TEXT --add PUBFILE… --remove NAME… --threshold K] --identity FILE…", SuggestFor: []string{"rekey"},
+		Short: "Make a new master, and have every key rewrapped under it",
+		Long:  "Make a new master, for the same custodians or for others. The nodes rewrap every key inside their HSMs, and serve meanwhile. Afterwards an administrator runs retire-master." + changeHelp + "rotate-master",
+	})
+}
+
+func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
+	var f memberFlags
+	var o Options
+	var cards []string
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		switch {
+		case len(f.files) == 0:
+			return badUsage("--identity is needed")
+		case change.Reason == "" && (len(cards) > 0 || len(change.Remove) > 0 || cmd.Flags().Changed("threshold") || change.TTL != 0):
+			return badUsage("--reason is needed to begin a ceremony; to take part in one, give --identity alone")
+		case cmd.Flags().Changed("threshold") && change.Threshold == 0:
+			return badUsage("--threshold is at least 2")
+		}
+		if change.Add, err = readCards(cards); err != nil {
+			return err
+		}
+		holders, wipe, err := f.open(env)
+		defer wipe()
+		if err != nil {
+			return err
+		}
+		o.Without, o.Confirm, o.Script = f.without, confirm(env), !interactive(cmd)
+		dial := func(h *Holder) (vaultpb.CeremoniesClient, error) { return dialAs(cmd.Context(), env, []*Holder{h}) }
+		done, err := ChangeShares(cmd.Context(), dial, holders, change, o, progress(env))
+		if err != nil {
+			return err
+		}
+		return env.PrintText(newCeremonyView(done.Ceremony), done.text(holders))
+	}
+	cmd.Flags().StringVar(&change.Reason, "reason", "", "begin the ceremony, for this reason")
+	cmd.Flags().StringArrayVar(&cards, "add", nil, "public card `file` of a new custodian (repeatable)")
+	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`names` of custodians who get no new share")
+	cmd.Flags().Uint32Var(&change.Threshold, "threshold", 0, "how many custodians are needed from then on; without it as many as now")
+	cmd.Flags().DurationVar(&change.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
+	cmd.Flags().StringVar(&o.Roster, "roster", "", "`fingerprint` that the ceremony must have")
+	cmd.Flags().StringVar(&o.Ceremony, "ceremony", "", "`id` of the ceremony, if several are open")
+	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false, "do what can be done now, and say who is next; run it again when they have been")
+	f.register(cmd)
+	return cmd
+}
+
+// text says in few lines what was done, and what comes next.
+func (d Changed) text(holders []*Holder) string {
+	c := ceremonyOf(d.Ceremony)
+	var files []string
+	for _, h := range holders {
+		if ceremony.CheckMember(c.Roster, h.Public()) == nil {
+			files = append(files, h.path)
+		}
+	}
+	switch {
+	case c.Phase != fsm.PhaseDone && len(files) == 0:
+		return fmt.Sprintf("Your part is done. The others go on until %s with:\n\n  conclave ceremony %s --identity FILE\n\nKeep your identity file until they tell you that they have ended.\n", c.ExpiresAt, c.Purpose)
+	case c.Phase != fsm.PhaseDone:
+		return fmt.Sprintf("Nothing has changed yet. The ceremony waits until %s for %s:\n\n  conclave ceremony %s --identity FILE\n\nAfter them, run it again yourself.\n", c.ExpiresAt, d.Waiting, c.Purpose)
+	case len(files) == 0:
+		return fmt.Sprintf("The custodians are %s now, and this identity is none of them.\n", custodianNames(c.Roster))
+	}
+	text := fmt.Sprintf("Each of %s has a new share, and any %d of them open the cluster.\n\nYours is in %s since now: replace your copies of that file. Older copies do not open the cluster.\n\n",
+		custodianNames(c.Roster), c.Roster.Threshold, strings.Join(files, " and "))
+	if c.Purpose == fsm.PurposeRotation {
+		return text + "Next: " + cli.RotationStep(d.Rotation) + "\n"
+	}
+	if out := outside(d.Chain, c.Roster); out != "" {
+		text += "Beware: " + out + "\n\n"
+	}
+	return text + "Next, an administrator saves a backup, because older ones open with the old shares only. Then each of you drops the old share: conclave ceremony forget --identity FILE\n"
+}

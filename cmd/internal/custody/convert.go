@@ -1,0 +1,100 @@
+package custody
+
+import (
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// The conversions here are the custodian's own: those of package transport would link the server into the command line.
+
+// each converts a list.
+func each[A, B any](list []A, convert func(A) B) []B {
+	var out []B
+	for _, item := range list {
+		out = append(out, convert(item))
+	}
+	return out
+}
+
+func custodianOf(c *vaultpb.Custodian) fsm.Custodian {
+	return fsm.Custodian{Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey()}
+}
+
+func custodianMessage(c fsm.Custodian) *vaultpb.Custodian {
+	return &vaultpb.Custodian{Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey}
+}
+
+func nodeOf(n *vaultpb.RosterNode) fsm.RosterNode {
+	return fsm.RosterNode{ID: fsm.NodeID(n.GetId()), ExchangeKey: n.GetExchangeKey(), IdentityKey: n.GetIdentityKey()}
+}
+
+func nodeViewOf(v *vaultpb.NodeView) fsm.View {
+	return fsm.View{
+		Node: fsm.NodeID(v.GetNode()), Index: v.GetIndex(), Roster: hashOf(v.GetRoster()),
+		Members: each(v.GetMembers(), func(m *vaultpb.ViewMember) fsm.ViewMember {
+			return fsm.ViewMember{RosterNode: nodeOf(m.GetNode()), Leaving: m.GetLeaving()}
+		}),
+	}
+}
+
+func signatureOf(s *vaultpb.RosterSignature) fsm.RosterSignature {
+	return fsm.RosterSignature{Custodian: fsm.CustodianName(s.GetCustodian()), Signature: s.GetSignature()}
+}
+
+// hashOf accepts 32 bytes; anything else becomes a hash that is no roster's, and fails where it is compared.
+func hashOf(b []byte) (hash [32]byte) {
+	if len(b) == len(hash) {
+		return [32]byte(b)
+	}
+	return hash
+}
+
+func rosterOf(r *vaultpb.Roster) fsm.Roster {
+	return fsm.Roster{
+		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(),
+		Version: r.GetVersion(), ClusterID: r.GetClusterId(), Threshold: r.GetThreshold(), Previous: hashOf(r.GetPrevious()),
+		Custodians: each(r.GetCustodians(), custodianOf), Nodes: each(r.GetNodes(), nodeOf), Signatures: each(r.GetSignatures(), signatureOf),
+	}
+}
+
+// rosterMessage is of a roster that nobody has signed yet.
+func rosterMessage(r fsm.Roster) *vaultpb.Roster {
+	return &vaultpb.Roster{
+		Dealing: string(r.Dealing), Generation: r.Generation, RestartWithin: durationpb.New(r.Restart),
+		Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Previous: r.Previous[:], Custodians: each(r.Custodians, custodianMessage),
+		Nodes: each(r.Nodes, func(n fsm.RosterNode) *vaultpb.RosterNode {
+			return &vaultpb.RosterNode{Id: string(n.ID), ExchangeKey: n.ExchangeKey, IdentityKey: n.IdentityKey}
+		}),
+	}
+}
+
+// ceremonyOf converts what a custodian checks; times and minutes stay behind.
+func ceremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
+	out := fsm.Ceremony{
+		ID: fsm.CeremonyID(c.GetId()), Purpose: fsm.Purpose(c.GetPurpose()), Phase: fsm.Phase(c.GetPhase()), Reason: c.GetReason(), Motive: c.GetMotive(),
+		Nonce: c.GetNonce(), Roster: rosterOf(c.GetRoster()), Dealer: fsm.NodeID(c.GetDealer()), DealerCommitment: c.GetDealerCommitment(),
+		ExpiresAt: fsm.TimeOf(c.GetExpiresAt().AsTime()),
+		Commitments: each(c.GetCommitments(), func(e *vaultpb.EntropyCommitment) fsm.EntropyCommitment {
+			return fsm.EntropyCommitment{
+				Custodian: fsm.CustodianName(e.GetCustodian()), Commitment: e.GetCommitment(), Revealed: e.GetRevealed(), Acknowledged: e.GetAcknowledged(),
+			}
+		}),
+		Verdicts: each(c.GetVerdicts(), func(v *vaultpb.ShareVerdict) fsm.ShareVerdict {
+			return fsm.ShareVerdict{Custodian: fsm.CustodianName(v.GetCustodian()), Node: fsm.NodeID(v.GetNode()), Accepted: v.GetAccepted(), Reason: v.GetReason()}
+		}),
+	}
+	if a := c.GetAppointment(); a != nil {
+		out.Appointment = &fsm.Appointment{Signatures: each(a.GetSignatures(), signatureOf)}
+	}
+	if d := c.GetDeal(); d != nil {
+		out.Deal = &fsm.Deal{
+			Generation: d.GetGeneration(), Commitments: d.GetCommitments(), Check: d.GetCheck(), Transcript: hashOf(d.GetTranscript()), Backup: d.GetBackup(),
+			Shares: each(d.GetShares(), func(s *vaultpb.SealedShare) fsm.SealedShare {
+				return fsm.SealedShare{Custodian: fsm.CustodianName(s.GetCustodian()), Ciphertext: s.GetCiphertext()}
+			}),
+		}
+	}
+	return out
+}

@@ -1,0 +1,150 @@
+package custody
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+)
+
+// Drill proves to the cluster that each holder has his share, and returns when every custodian last did. No share leaves this program.
+func Drill(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder, o Options, say Progress) (drills []*vaultpb.CustodianDrill, err error) {
+	t := newTalk(api, o, say)
+	s, err := readStanding(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range holders {
+		share, err := s.share(h)
+		if err != nil {
+			return nil, fmt.Errorf("custodian %s: %w", h.Name(), err)
+		}
+		in := &vaultpb.DrillRequest{RequestId: newRequestID(), Custodian: string(h.Name())}
+		message := fsm.DrillMessage(s.current(), h.Name(), fsm.RequestID(in.GetRequestId()))
+		in.Signature = h.Sign(message)
+		in.Proof, err = share.Prove(message)
+		share.Wipe()
+		if err != nil {
+			return nil, err
+		}
+		reply, err := persist(ctx, t, api.Drill, in)
+		if err != nil {
+			return nil, fmt.Errorf("custodian %s: %w", h.Name(), err)
+		}
+		say.sayf("%s has proved to have the share, without giving it", h.Name())
+		drills = reply.GetMaster().GetDrills()
+	}
+	return drills, nil
+}
+
+// drillsView is the answer of "ceremony drill".
+type drillsView struct {
+	Drills []drillView `json:"drills"`
+}
+
+type drillView struct {
+	Custodian string `json:"custodian"`
+	Last      string `json:"last"`
+	Due       string `json:"due"`
+}
+
+// Columns implements what tables ask of an answer.
+func (drillsView) Columns() map[string][]string {
+	return map[string][]string{"drills": {"custodian", "last", "due"}}
+}
+
+func drillCommand(env Env) *cobra.Command {
+	var f identityFlags
+	cmd := &cobra.Command{
+		Use:   "drill --identity FILE…",
+		Short: "Prove that you have your share, without giving it",
+		Long: `Prove that your identity file opens, and has the share that is in force. No share leaves your machine, and nobody else has to be there.
+
+Do it every 180 days, with the copy that you keep for years: after that "conclave status" names you. A share that you give to a sealed node counts as a drill, too.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if len(f.files) == 0 {
+				return badUsage("--identity is needed")
+			}
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
+				drills, err := Drill(cmd.Context(), api, holders, Options{}, progress(env))
+				if err != nil {
+					return err
+				}
+				return env.Print(drillsView{each(drills, func(d *vaultpb.CustodianDrill) drillView {
+					return drillView{d.GetCustodian(), stamp(d.GetAt()), stamp(d.GetDue())}
+				})})
+			})
+		},
+	}
+	f.register(cmd)
+	return cmd
+}
+
+// Forget drops the shares of each holder that came before those in force, and returns how many. People must know that no backup needs them, unless sure says so.
+func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder, sure bool, o Options, say Progress) (dropped int, err error) {
+	t := newTalk(api, o, say)
+	s, err := readFresh(ctx, t, holders...)
+	if err != nil {
+		return 0, err
+	}
+	if step := fsm.Step(s.master.GetRotation().GetStep()); step.Wraps() || step == fsm.StepBackup {
+		return 0, fmt.Errorf("%w: the former master is not retired yet, so the old shares may open the only good backup; see conclave status", ErrCeremony)
+	}
+	for _, h := range holders {
+		share, err := s.share(h) // nothing goes before the one that stays is known to be good
+		if err != nil {
+			return 0, fmt.Errorf("custodian %s: %w", h.Name(), err)
+		}
+		share.Wipe()
+		dropped += len(h.Outdated(s.current()))
+	}
+	if dropped > 0 && !sure {
+		question := fmt.Sprintf("Without the old shares, backups from before %s never open again.\nHas a later backup been saved and verified, and does nobody need an earlier one?",
+			s.master.GetDealtAt().AsTime().Format(time.RFC3339))
+		if err := o.ask(ctx, question); err != nil {
+			return 0, fmt.Errorf("%w; in scripts: --backups-replaced", err)
+		}
+	}
+	for _, h := range holders {
+		if err := h.change(func(id *ceremony.Identity) error { id.Forget(s.current()); return nil }); err != nil {
+			return 0, err
+		}
+	}
+	return dropped, nil
+}
+
+func forgetCommand(env Env) *cobra.Command {
+	var f memberFlags
+	var sure bool
+	cmd := &cobra.Command{
+		Use:   "forget --identity FILE…",
+		Short: "Drop your old shares, when no backup needs them any more",
+		Long: `After change-custodians or rotate-master your identity file has the old share beside the new one, because older backups open only with old shares.
+
+As long as enough old shares exist, those backups can be opened, with keys in them that were destroyed since. And whoever left needs fewer accomplices. So drop them when a newer backup is verified.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if len(f.files) == 0 {
+				return badUsage("--identity is needed")
+			}
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
+				dropped, err := Forget(cmd.Context(), api, holders, sure, f.options(env), progress(env))
+				if err != nil {
+					return err
+				}
+				return env.PrintText(map[string]int{"shares_dropped": dropped},
+					fmt.Sprintf("Only the share in force is left in %s. Copies still have the old ones: replace them.\n", strings.Join(f.files, " and ")))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&sure, "backups-replaced", false, "a later backup is verified, and nobody needs an earlier one; without it you are asked")
+	f.register(cmd)
+	return cmd
+}

@@ -1,0 +1,305 @@
+package custody
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/conclave-vault/conclave/cmd/internal/harden"
+	"github.com/conclave-vault/conclave/cmd/internal/strength"
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// Holder is a custodian's identity with the file in which it lives, and the passphrase to write it again. Whoever opened it calls
+// Wipe.
+type Holder struct {
+	*ceremony.Identity
+	path       string
+	passphrase []byte
+	insteadOf  string // node on which the cluster was to begin anew, as people know that it did not
+}
+
+// OpenHolder reads an identity file. passphrase is asked only if the file is encrypted.
+func OpenHolder(path string, passphrase func() ([]byte, error)) (*Holder, error) {
+	h := &Holder{path: path}
+	id, err := ceremony.LoadIdentity(path, func() ([]byte, error) {
+		phrase, err := passphrase()
+		h.passphrase = append([]byte(nil), phrase...)
+		return phrase, err
+	})
+	if err != nil {
+		clear(h.passphrase)
+		if info, failed := os.Stat(path); failed == nil && info.Mode().IsRegular() { // opening a pipe may wait for ever
+			if c, other := readCard(path); other == nil {
+				err = badUsage("%s is the public card of %s; the identity is the file without .pub", path, c.Name)
+			} else if !isIdentity(path) {
+				err = badUsage("%s is no custodian's identity: that is the file which \"conclave custodian new\" made", path)
+			}
+		}
+		return nil, err
+	}
+	h.Identity = id
+	return h, nil
+}
+
+// isIdentity looks at how a file begins. What cannot be read may be one.
+func isIdentity(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return true
+	}
+	defer f.Close()
+	beginning, err := io.ReadAll(io.LimitReader(f, cardBytes))
+	defer clear(beginning)
+	return err != nil || ceremony.IsIdentity(beginning)
+}
+
+// IdentityFlag is the flag by which a command takes a custodian's identity, with those for its passphrase.
+type IdentityFlag struct {
+	path   string
+	phrase passphraseFlags
+}
+
+// Register adds the flags to a command.
+func (f *IdentityFlag) Register(cmd *cobra.Command, usage string) {
+	cmd.Flags().StringVar(&f.path, "identity", "", usage)
+	f.phrase.register(cmd)
+}
+
+// Open opens the identity; nil if none was given. The caller wipes it.
+func (f *IdentityFlag) Open(env Env) (*Holder, error) {
+	if f.path == "" {
+		return nil, nil
+	}
+	harden.Holder(env.Stderr())
+	ask, wipe := f.phrase.source(env, func() string { return f.path })
+	defer wipe()
+	return OpenHolder(f.path, ask)
+}
+
+// Approver gives a command the flags by which a custodian signs requests, and returns what opens his identity. The key is nil if none was given.
+func Approver(env Env, cmd *cobra.Command) func() (name string, key crypto.Signer, wipe func(), err error) {
+	var identity IdentityFlag
+	identity.Register(cmd, "act as the custodian with this identity `file`")
+	return func() (string, crypto.Signer, func(), error) {
+		h, err := identity.Open(env)
+		if h == nil {
+			return "", nil, nil, err
+		}
+		return string(h.Name()), signer{h}, h.Wipe, nil
+	}
+}
+
+// signer is a holder's signing key for a TLS handshake. What TLS signs begins with 64 spaces, and what custodians sign with a length, so neither
+// is ever the other.
+type signer struct{ *Holder }
+
+// Public implements crypto.Signer.
+func (s signer) Public() crypto.PublicKey { return ed25519.PublicKey(s.Identity.Public().SigningKey) }
+
+// Sign implements crypto.Signer; Ed25519 takes the whole message.
+func (s signer) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
+	return s.Identity.Sign(message), nil
+}
+
+// busyTries and busyPause bound the wait for another program that writes the same identity, which takes a second or two.
+const (
+	busyTries = 100
+	busyPause = 100 * time.Millisecond
+)
+
+// change changes the identity and its file. Other programs may use the same file at the same time, for other clusters or in another window.
+func (h *Holder) change(do func(*ceremony.Identity) error) error {
+	err := h.Change(h.path, h.passphrase, do)
+	for range busyTries {
+		if !errors.Is(err, wholefile.ErrBusy) {
+			break
+		}
+		time.Sleep(busyPause)
+		err = h.Change(h.path, h.passphrase, do)
+	}
+	if err == nil {
+		return nil
+	}
+	if place := h.writable(); place != nil {
+		return place
+	}
+	return fmt.Errorf("custodian %s: %w", h.Name(), err)
+}
+
+// writable says whether the identity can be changed where its file is. People look before they take part, because a share that cannot be stored is dealt for nothing.
+func (h *Holder) writable() error {
+	if err := wholefile.Writable(h.path); err != nil {
+		return fmt.Errorf("the identity file cannot be changed where it is (%w): copy it to a place where it can, run this command again with that copy, and keep that one", err)
+	}
+	return nil
+}
+
+// stays refuses the former nodes of a cluster that the holder has let go on elsewhere. If people know that it did not, and he says so, that is forgotten.
+func (h *Holder) stays(chain []fsm.Roster) error {
+	began := h.Superseded(chain)
+	switch {
+	case began == "":
+		return nil
+	case h.insteadOf != string(began):
+		return fmt.Errorf("%w: %s has signed that the cluster goes on as node %s, and these are its former nodes. With both, two clusters use the same keys, and neither hears what the other revokes. "+
+			"Ask whoever runs the machines which is true. If %[3]s never went on alone, because the others came back, and the answers to that request are destroyed: --instead-of %[3]s. "+
+			"If it did, call that cluster (CONCLAVE_ADDR), and have these nodes switched off", ErrShown, h.Name(), began)
+	}
+	h.Disagree(chain[0].ClusterID)
+	return h.change(func(id *ceremony.Identity) error {
+		id.Disagree(chain[0].ClusterID)
+		return nil
+	})
+}
+
+// follow makes a verified chain the one that the holder trusts for its cluster, in the file too: its first roster is the root of trust, and one older than its last is refused
+// ever after.
+func (h *Holder) follow(chain []fsm.Roster) error {
+	changed, err := h.FollowRosters(chain)
+	if err != nil || !changed {
+		return err
+	}
+	return h.change(func(id *ceremony.Identity) error {
+		_, err := id.FollowRosters(chain)
+		return err
+	})
+}
+
+// Wipe overwrites what can be overwritten.
+func (h *Holder) Wipe() {
+	clear(h.passphrase)
+	h.Identity.Wipe()
+}
+
+// maxPassphraseBytes is far above what people type and what generators make.
+const maxPassphraseBytes = 1024
+
+// passphraseFlags say where a passphrase comes from. It is never an argument or in the environment: other processes see those.
+type passphraseFlags struct {
+	file string
+	fd   int
+	cmd  *cobra.Command // whose context ends the waiting for the descriptor
+}
+
+const noDescriptor = -1
+
+func (f *passphraseFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.file, "passphrase-file", "", "`file` (mode 0600) with the passphrase of the identity")
+	cmd.Flags().IntVar(&f.fd, "passphrase-fd", noDescriptor, "file `descriptor` from which the passphrase is read")
+	cmd.MarkFlagsMutuallyExclusive("passphrase-file", "passphrase-fd")
+	f.cmd = cmd
+}
+
+func (f *passphraseFlags) given() bool { return f.file != "" || f.fd != noDescriptor }
+
+// read returns the passphrase of the flags. One line break at its end is not part of it. The caller wipes it.
+func (f *passphraseFlags) read() ([]byte, error) {
+	content, err := f.content()
+	if err != nil {
+		return nil, fmt.Errorf("reading the passphrase: %w", err)
+	}
+	phrase := bytes.TrimSuffix(bytes.TrimSuffix(content, []byte("\n")), []byte("\r"))
+	if len(phrase) == 0 {
+		return nil, badUsage("the passphrase is empty")
+	}
+	return phrase, nil
+}
+
+func (f *passphraseFlags) content() ([]byte, error) {
+	if f.file != "" {
+		return wholefile.ReadPrivate(f.file, maxPassphraseBytes)
+	}
+	if f.fd < 0 {
+		return nil, badUsage("--passphrase-fd %d is no file descriptor", f.fd)
+	}
+	content, err := terminal.Await(f.cmd.Context(), func() ([]byte, error) {
+		d := os.NewFile(uintptr(f.fd), "passphrase")
+		defer d.Close()
+		return io.ReadAll(io.LimitReader(d, maxPassphraseBytes+1))
+	})
+	if err == nil && len(content) > maxPassphraseBytes {
+		clear(content)
+		err = badUsage("a passphrase has at most %d bytes", maxPassphraseBytes)
+	}
+	return content, err
+}
+
+// source returns a function that yields a fresh copy of the passphrase for each identity: the flags' one is read once, since a
+// descriptor gives it only once. wipe ends it.
+func (f *passphraseFlags) source(env Env, path func() string) (ask func() ([]byte, error), wipe func()) {
+	var kept []byte
+	ask = func() ([]byte, error) {
+		if !f.given() {
+			phrase, err := env.Prompt(f.cmd.Context(), "passphrase of "+path())
+			if err == nil {
+				_, _ = fmt.Fprintf(env.Stderr(), "Opening %s…\n", path()) // it takes seconds, and silence makes people type again
+			}
+			return phrase, err
+		}
+		if kept == nil {
+			phrase, err := f.read()
+			if err != nil {
+				return nil, err
+			}
+			kept = phrase
+		}
+		return bytes.Clone(kept), nil
+	}
+	return ask, func() { clear(kept) }
+}
+
+// choose gets the passphrase for a new identity: from the flags, from a person at the terminal, or none. One that is easy to guess is refused.
+func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
+	if f.given() {
+		phrase, err := f.read()
+		if err != nil {
+			return nil, err
+		}
+		return phrase, hardToGuess(phrase)
+	}
+	if !interactive(cmd) {
+		return nil, nil
+	}
+	first, err := env.Prompt(cmd.Context(), "Passphrase for the new identity, "+strength.Rule+". Empty: none")
+	if err != nil || len(first) == 0 {
+		return nil, err
+	}
+	if err := hardToGuess(first); err != nil {
+		return first, err
+	}
+	again, err := env.Prompt(cmd.Context(), "the same again")
+	defer clear(again)
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(first, again) {
+		clear(first)
+		return nil, errors.New("the two passphrases differ: nothing was written")
+	}
+	return first, nil
+}
+
+func hardToGuess(phrase []byte) error {
+	if err := strength.Check("the passphrase", phrase); err != nil {
+		return badUsage("%v; nothing was written", err)
+	}
+	return nil
+}
+
+// interactive reports whether a person can answer: scripts have their input somewhere else.
+func interactive(cmd *cobra.Command) bool {
+	f, ok := cmd.InOrStdin().(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
