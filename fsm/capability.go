@@ -55,7 +55,7 @@ func (d Device) sorted() Device {
 }
 
 func validDevice(d Device) error {
-	if err := validText("the node's HSM model", d.HSM, maxShort); err != nil {
+	if err := cmp.Or(validText("the node's HSM model", d.HSM, maxShort), validText("the node's release", d.Software, maxLibrary)); err != nil {
 		return err
 	}
 	if err := validText("the library of the node's HSM", d.Library, maxLibrary); err != nil {

@@ -53,22 +53,49 @@ func (x *execution) newCeremony(id CeremonyID, purpose Purpose, by Actor, nonce 
 			continue
 		}
 		if open++; other.Purpose == purpose && (other.StartedBy == by || !purpose.Custodial()) {
-			return Ceremony{}, refuse(CodeConflict, "the %s ceremony %s is open: go on with it, or abort it", purpose, other.ID)
+			return Ceremony{}, refuse(CodeConflict, "%s began the %s ceremony %s, which is open until %s, and %s: go on with it, or end it (conclave ceremony abort %[3]s --reason TEXT)",
+				other.StartedBy.Name(), purpose, other.ID, other.ExpiresAt, map[bool]string{true: "each custodian may have one of a kind open", false: "a cluster has only one first master"}[purpose.Custodial()])
 		}
 	}
 	if open >= MaxCeremonies {
 		return Ceremony{}, refuse(CodeLimit, "%d ceremonies are open: end one, or wait an hour until their time is over", open)
 	}
 	return Ceremony{
-		ID: id, Purpose: purpose, StartedBy: by, StartedAt: x.state.now, StartedIndex: x.index, ExpiresAt: x.state.now.Add(life), Nonce: nonce,
+		ID: id, Purpose: purpose, StartedBy: by, StartedAt: x.state.now, StartedIndex: x.index, ExpiresAt: x.state.now.Add(life), Nonce: nonce, Setting: settingOf(x.state),
 	}, nil
 }
 
-// begin stores a ceremony that newCeremony checked, dropping the oldest closed one beyond the number kept.
+func settingOf(now *State) Setting {
+	s := Setting{Roster: uint32(len(now.rosters)), Before: Head(now.Tree())}
+	if now.master != nil {
+		s.Check = now.master.Check
+	}
+	for _, n := range now.nodes.Values() {
+		d := n.Device
+		s.Nodes = append(s.Nodes, Node{ID: n.ID, Datacenter: n.Datacenter, Device: Device{HSM: d.HSM, Library: d.Library, HardwareSafe: d.HardwareSafe, Software: d.Software}})
+	}
+	return s
+}
+
+// closeMinutes notes where the log stands after the entry that ended a ceremony, with all that followed from its end.
+func (x *execution) closeMinutes() {
+	for _, id := range x.ended {
+		if c, kept := x.state.Ceremonies().Get(id); kept {
+			c.Setting.After = Head(x.state.Tree())
+			c.put(x)
+		}
+	}
+}
+
+// begin stores a ceremony that newCeremony checked, dropping the oldest closed one beyond the number kept. Those that dealt shares go last: auditors ask for
+// their minutes years later.
 func (c Ceremony) begin(x *execution, detail string) Ceremony {
 	kept := slices.Clone(x.state.ceremonies)
 	if len(kept) >= MaxCeremonies {
-		oldest := slices.IndexFunc(kept, func(c Ceremony) bool { return !c.open() })
+		oldest := slices.IndexFunc(kept, func(c Ceremony) bool { return !c.open() && (c.Phase != PhaseDone || !c.Purpose.Deals()) })
+		if oldest < 0 {
+			oldest = slices.IndexFunc(kept, func(c Ceremony) bool { return !c.open() })
+		}
 		kept = slices.Delete(kept, oldest, oldest+1)
 	}
 	x.state.ceremonies = append(kept, c)
@@ -93,7 +120,7 @@ func (c Ceremony) note(x *execution, who string, a Action, detail string, to Pha
 	}
 	c.Phase = to
 	if !c.open() {
-		c.EndedAt = x.state.now
+		c.EndedAt, x.ended = x.state.now, append(x.ended, c.ID)
 	}
 	c.put(x)
 	x.result.Ceremony = c.ID

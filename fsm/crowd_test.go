@@ -231,8 +231,8 @@ func TestOnlyTheLastCeremoniesAreKept(t *testing.T) {
 			kept++
 		}
 	}
-	if _, ok := st.Ceremonies().Get(fsm.CeremonyID(uuid("genesis"))); ok || kept != fsm.MaxCeremonies-1 {
-		t.Errorf("%d ceremonies are kept, the genesis among them: %t", kept+1, ok)
+	if _, ok := st.Ceremonies().Get(fsm.CeremonyID(uuid("genesis"))); !ok || kept != fsm.MaxCeremonies-2 { // its minutes are asked for years later
+		t.Errorf("%d roster ceremonies are kept, and the genesis: %t", kept, ok)
 	}
 }
 

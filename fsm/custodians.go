@@ -29,6 +29,7 @@ type StartChange struct {
 	DealerBoot       string        `cbor:"8,keyasint,omitempty"`
 	DealerCommitment []byte        `cbor:"9,keyasint,omitempty"`
 	TTL              time.Duration `cbor:"10,keyasint,omitempty"`
+	Exception        string        `cbor:"11,keyasint,omitempty"` // see Roster
 }
 
 func (c StartChange) purpose(*State) Purpose {
@@ -39,7 +40,7 @@ func (c StartChange) purpose(*State) Purpose {
 }
 
 func (c StartChange) requested() Command {
-	return StartChange{Custodians: c.Custodians, Threshold: c.Threshold, NewMaster: c.NewMaster, Reason: c.Reason}
+	return StartChange{Custodians: c.Custodians, Threshold: c.Threshold, NewMaster: c.NewMaster, Reason: c.Reason, Exception: c.Exception}
 }
 
 // Next is the roster that follows r if a ceremony deals shares to these custodians. Its nodes are those of r that stay.
@@ -47,6 +48,7 @@ func (r Roster) Next(c StartChange, stays func(RosterNode) bool) Roster {
 	next := r
 	next.Version, next.Previous, next.Signatures = r.Version+1, RosterHash(r), nil
 	next.Custodians, next.Threshold, next.Dealing, next.Generation = c.Custodians, c.Threshold, c.ID, max(r.Generation, 1)
+	next.Exception = c.Exception
 	next.Nodes = slices.DeleteFunc(slices.Clone(r.Nodes), func(n RosterNode) bool { return !stays(n) })
 	if c.NewMaster {
 		next.Generation++
@@ -76,7 +78,7 @@ func (c StartChange) apply(x *execution) error {
 	for i, who := range c.Custodians {
 		names[i] = who.Name
 	}
-	started.begin(x, fmt.Sprintf("dealer=%s threshold=%d custodians=%s", c.Dealer, c.Threshold, joined(names)))
+	started.begin(x, fmt.Sprintf("dealer=%s threshold=%d custodians=%s", c.Dealer, c.Threshold, joined(names))+next.excused())
 	return nil
 }
 
@@ -93,7 +95,7 @@ func (c StartChange) check(x *execution, next Roster) error {
 	case c.NewMaster && r.Step(x.state).Wraps(): // else there could be three generations
 		return refuse(CodeConflict, "%d versions of keys are still wrapped under master generation %d: that rotation must end first; see conclave status", r.Left(x.state), r.From)
 	}
-	for _, err := range []error{ValidRoster(next), ValidReason(c.Reason), validBoot(c.DealerBoot)} {
+	for _, err := range []error{ValidRoster(next), ValidReason(c.Reason), validBoot(c.DealerBoot), next.independent()} {
 		if err != nil {
 			return err
 		}
@@ -133,6 +135,7 @@ func (c RecordConsent) apply(x *execution) error {
 		return nil
 	}
 	open.Roster.Signatures = append(slices.Clip(open.Roster.Signatures), RosterSignature{Custodian: c.Custodian, Signature: c.Signature})
+	open.keep(x, ShareVerdict{Custodian: c.Custodian, Node: open.Dealer, Accepted: true})
 	next := PhaseShares
 	switch {
 	case len(open.Roster.Signatures) < int(x.state.master.Threshold):
@@ -164,7 +167,8 @@ func (d Deal) continues(m *Master, p Purpose) error {
 
 // sameShares reports that two rosters differ in nothing that would take new shares.
 func (r Roster) sameShares(o Roster) bool {
-	return slices.EqualFunc(r.Custodians, o.Custodians, Custodian.Equal) && r.Threshold == o.Threshold && r.Dealing == o.Dealing && r.Generation == o.Generation
+	same := func(a, b Custodian) bool { return a.Equal(b) && a.Declared == b.Declared }
+	return slices.EqualFunc(r.Custodians, o.Custodians, same) && r.Exception == o.Exception && r.Threshold == o.Threshold && r.Dealing == o.Dealing && r.Generation == o.Generation
 }
 
 // Equal reports whether name and keys are the same.

@@ -18,6 +18,7 @@ type execution struct {
 	// command is that of a restriction, or of what Replaces, encoded, until its first event has taken it.
 	command []byte
 	events  []Event
+	ended   []CeremonyID // by this entry
 	result  Result
 	asked   bool   // whether the class wants approvals, see demand
 	probe   *Needs // not nil: the command runs on a copy, and says here which approvals it needs
@@ -40,6 +41,7 @@ func (x *execution) run() Result {
 	if first, ok := x.remembered(); ok {
 		return first
 	}
+	defer x.closeMinutes()
 	x.expire()
 	err := x.entry.Command.apply(x)
 	if errors.Is(err, errUnapproved) {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -43,7 +44,7 @@ func (c StartGenesis) apply(x *execution) error {
 	}
 	started.Phase, started.Roster = PhaseCommit, c.Roster
 	started.Dealer, started.DealerBoot, started.DealerCommitment = c.Dealer, c.DealerBoot, c.DealerCommitment
-	started.begin(x, fmt.Sprintf("dealer=%s threshold=%d custodians=%d", c.Dealer, c.Roster.Threshold, len(c.Roster.Custodians)))
+	started.begin(x, fmt.Sprintf("dealer=%s threshold=%d custodians=%d", c.Dealer, c.Roster.Threshold, len(c.Roster.Custodians))+c.Roster.excused())
 	return nil
 }
 
@@ -85,7 +86,7 @@ func (r Roster) checkFirst(x *execution) error {
 	case len(r.Nodes) != len(Eligible(x.state)):
 		return refuse(CodeConflict, "the roster has %d nodes and the cluster %d: read the nodes again", len(r.Nodes), len(Eligible(x.state)))
 	}
-	return r.membersOnly(x)
+	return cmp.Or(r.membersOnly(x), r.independent())
 }
 
 // CommitEntropy is a custodian's commitment and signature over the roster; two Ed25519 signatures that every replica verifies.
@@ -304,7 +305,7 @@ func (c AcknowledgeShare) apply(x *execution) error {
 		return nil
 	}
 	open.Commitments = slices.Clone(open.Commitments)
-	open.Commitments[i].Acknowledged = true
+	open.Commitments[i].Acknowledged, open.Commitments[i].Acknowledgement = true, c.Signature
 	open = open.note(x, string(c.Custodian), x.deed.Action, "custodian="+string(c.Custodian), PhaseAcknowledge)
 	if !slices.ContainsFunc(open.Commitments, func(e EntropyCommitment) bool { return !e.Acknowledged }) {
 		open.putInForce(x)

@@ -172,7 +172,7 @@ func TestChangesThatAreRefused(t *testing.T) {
 	s.must(wrong)
 	s.must(consent(open, "ada"))
 	s.must(consent(open, "ada"))
-	if c := s.ceremony(start.ID); c.Phase != fsm.PhaseShares || len(c.Verdicts) != 1 {
+	if c := s.ceremony(start.ID); c.Phase != fsm.PhaseShares || len(c.Verdicts) != 2 {
 		t.Errorf("after a wrong share and one good share twice: phase %s, verdicts %v", c.Phase, c.Verdicts)
 	}
 	s.by(custodian("bo"), fsm.CodeDenied, fsm.AbortCeremony{Ceremony: start.ID, Reason: "no"})

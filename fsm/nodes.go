@@ -228,10 +228,11 @@ func (c DescribeDevice) apply(x *execution) error {
 	from := n.Device
 	n.Device = c.Device
 	x.state.nodes.Set(n.ID, &n)
-	x.emit(Event{
-		Subject: nodeSubject(n.ID), From: from.name(), To: n.Device.name(),
-		Detail: fmt.Sprintf("gained=%q lost=%q", without(n.Device.Algorithms, from.Algorithms), without(from.Algorithms, n.Device.Algorithms)),
-	})
+	detail := fmt.Sprintf("gained=%q lost=%q", without(n.Device.Algorithms, from.Algorithms), without(from.Algorithms, n.Device.Algorithms))
+	if n.Device.Software != from.Software {
+		detail += fmt.Sprintf(" software=%q", n.Device.Software)
+	}
+	x.emit(Event{Subject: nodeSubject(n.ID), From: from.name(), To: n.Device.name(), Detail: detail})
 	return nil
 }
 

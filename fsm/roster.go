@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -19,10 +20,25 @@ func RosterHash(r Roster) [32]byte {
 		b = b.node(n)
 	}
 	b = b.bytes(r.Previous[:])
-	if r.Dealing != "" || r.Generation != 0 || r.Restart != 0 { // else not: backups have rosters that were signed without these
-		b = b.text(string(r.Dealing)).uint32(r.Generation).uint64(uint64(r.Restart))
+	declared := slices.ContainsFunc(r.Custodians, func(c Custodian) bool { return c.Declared != Declaration{} })
+	if r.Dealing != "" || r.Generation != 0 || r.Restart != 0 || r.Exception != "" || declared { // else not: backups have rosters that were signed without these
+		b = b.text(string(r.Dealing)).uint32(r.Generation).uint64(uint64(r.Restart)).text(r.Exception)
+		for _, c := range r.Custodians {
+			b = b.text(c.Declared.Person).text(c.Declared.Organisation).text(c.Declared.Superior)
+		}
 	}
 	return sha256.Sum256(b)
+}
+
+// Encode returns a roster as the log has it.
+func (r Roster) Encode() []byte { return must(encoding.Marshal(r)) }
+
+// DecodeRoster is the reverse. ErrRoster. VerifyRosterChain says whether it counts.
+func DecodeRoster(b []byte) (r Roster, err error) {
+	if unknown, err := decode(b, &r); err != nil || unknown {
+		return Roster{}, fmt.Errorf("%w: a roster is malformed or of a newer release", ErrRoster)
+	}
+	return r, nil
 }
 
 // RosterMessage is what custodians sign to put a roster in force.
@@ -118,7 +134,7 @@ func ValidRoster(r Roster) error {
 	if r.Restart != 0 && r.Restart != NoRestart && (r.Restart < MinRestart || r.Restart > MaxRestart) {
 		return invalid("the time for a restart without custodians is %s to %s, not %s", MinRestart, MaxRestart, r.Restart)
 	}
-	if err := validCustodians(r.Custodians); err != nil {
+	if err := cmp.Or(validCustodians(r.Custodians), validText("the reason of an exception", r.Exception, maxException)); err != nil {
 		return err
 	}
 	return validRosterNodes(r.Nodes)
@@ -128,7 +144,7 @@ func ValidRoster(r Roster) error {
 func validCustodians(custodians []Custodian) error {
 	seen := make(map[string]bool, 3*len(custodians))
 	for _, c := range custodians {
-		if err := ValidPersonName(string(c.Name)); err != nil {
+		if err := cmp.Or(ValidPersonName(string(c.Name)), c.Declared.Valid()); err != nil {
 			return err
 		}
 		if c.Recipient == "" {

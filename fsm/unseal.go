@@ -89,13 +89,23 @@ func (c RecordShareVerdict) apply(x *execution) error {
 	return nil
 }
 
-// judge keeps a node's finding on a share, and tells the log.
-func (open Ceremony) judge(x *execution, v ShareVerdict) {
+// keep stores a node's finding on a share, in the place of its last one on that custodian.
+func (open *Ceremony) keep(x *execution, v ShareVerdict) {
 	v.At, v.Index = x.state.now, x.index
-	open.Verdicts = slices.DeleteFunc(slices.Clone(open.Verdicts), func(have ShareVerdict) bool {
-		return have.Custodian == v.Custodian && have.Node == v.Node
-	})
+	open.Verdicts = slices.Clone(open.Verdicts)
+	if i := slices.IndexFunc(open.Verdicts, func(have ShareVerdict) bool { return have.Custodian == v.Custodian && have.Node == v.Node }); i >= 0 {
+		v.Refusals, v.Refusal = open.Verdicts[i].Refusals, open.Verdicts[i].Refusal
+		open.Verdicts = slices.Delete(open.Verdicts, i, i+1)
+	}
+	if !v.Accepted {
+		v.Refusals, v.Refusal = v.Refusals+1, v.Reason
+	}
 	open.Verdicts = append(open.Verdicts, v)
+}
+
+// judge keeps a finding, and tells the log.
+func (open Ceremony) judge(x *execution, v ShareVerdict) {
+	open.keep(x, v)
 	open.put(x)
 	x.result.Ceremony = open.ID
 	to := "refused"

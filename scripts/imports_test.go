@@ -57,6 +57,7 @@ var allowed = map[string]map[string]string{
 	"vault/backup": {
 		"fsm": "the state that it writes and reads", "vault/ceremony": "the key that it is encrypted to", "vault/journal": "a leaf: how large an event can be", "vault/proof": "the signatures of nodes",
 	},
+	"vault/minutes": {"fsm": "the ceremony that it tells of", "vault/ceremony": "signatures and words", "vault/proof": "checkpoints"},
 	"vault/epoch":   {"fsm": "the beginning that custodians sign", "vault/ceremony": "shares and signatures", "vault/quote": "a leaf: the reason that custodians read"},
 	"vault/replica": {"fsm": "the state machine that it adapts to raft", "vault/journal": "where events go"},
 	"vault/guard": {
@@ -87,7 +88,7 @@ var allowed = map[string]map[string]string{
 		"vault/guard": "errors, and which keys are fenced", "vault/journal": "stored events", "vault/proof": "checkpoints and proofs", "vault/policy": "who may see what", "vault/replica": "the applied state",
 	},
 	"vault": {
-		"vault/backup": "the file that it writes", "vault/record": "the lifecycle log", "vault/seal": "the master and its ceremonies", "vault/members": "nodes and certificates", "vault/control": "the log and the other nodes", "fsm": "commands and snapshots", "hsm": "the token", "cluster/lease": "a leaf: the lease that its parts rest on",
+		"vault/minutes": "of ceremonies", "vault/backup": "the file that it writes", "vault/record": "the lifecycle log", "vault/seal": "the master and its ceremonies", "vault/members": "nodes and certificates", "vault/control": "the log and the other nodes", "fsm": "commands and snapshots", "hsm": "the token", "cluster/lease": "a leaf: the lease that its parts rest on",
 		"cluster/space": "a leaf: how this node's disk is",
 		"vault/foreign": "who is in which group", "vault/access": "grants and requests", "vault/oidc": "logins",
 		"vault/pki": "the authority", "vault/guard": "key use", "vault/policy": "who may", "vault/journal": "stored events", "vault/replica": "the applied state", "vault/usage": "a leaf: the usage log that it shows",

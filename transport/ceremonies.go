@@ -20,7 +20,7 @@ func ceremonyReply(c fsm.Ceremony, index uint64, err error) (*vaultpb.CeremonyRe
 func (s ceremoniesServer) StartGenesis(ctx context.Context, r *vaultpb.StartGenesisRequest) (*vaultpb.CeremonyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
 		return ceremonyReply(s.vault.Seal.StartGenesis(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetThreshold(),
-			each(r.GetCustodians(), custodianFromPB), duration(r.GetTtl())))
+			each(r.GetCustodians(), custodianFromPB), duration(r.GetTtl()), r.GetException()))
 	})
 }
 
@@ -120,6 +120,7 @@ func (s ceremoniesServer) StartChange(ctx context.Context, r *vaultpb.StartChang
 	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
 		return ceremonyReply(s.vault.Seal.StartChange(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.StartChange{
 			Custodians: each(r.GetCustodians(), custodianFromPB), Threshold: r.GetThreshold(), NewMaster: r.GetNewMaster(), Reason: r.GetReason(), TTL: duration(r.GetTtl()),
+			Exception: r.GetException(),
 		}))
 	})
 }
@@ -165,6 +166,14 @@ func (s ceremoniesServer) ListCeremonies(ctx context.Context, r *vaultpb.ListCer
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListCeremoniesReply, error) {
 		all, index, err := s.vault.Seal.Ceremonies(ctx, c, fsm.Purpose(r.GetPurpose()))
 		return &vaultpb.ListCeremoniesReply{Ceremonies: each(all, ceremonyToPB), Index: index}, err
+	})
+}
+
+// GetMinutes implements vaultpb.CeremoniesServer.
+func (s ceremoniesServer) GetMinutes(ctx context.Context, r *vaultpb.GetMinutesRequest) (*vaultpb.GetMinutesReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.GetMinutesReply, error) {
+		file, index, err := s.vault.Minutes.Of(ctx, c, fsm.CeremonyID(r.GetId()), r.GetPlace())
+		return &vaultpb.GetMinutesReply{Minutes: file, Index: index}, err
 	})
 }
 

@@ -13,11 +13,16 @@ import (
 )
 
 func custodianToPB(c fsm.Custodian) *vaultpb.Custodian {
-	return &vaultpb.Custodian{Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey}
+	return &vaultpb.Custodian{
+		Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey, Person: c.Declared.Person, Organisation: c.Declared.Organisation, Superior: c.Declared.Superior,
+	}
 }
 
 func custodianFromPB(c *vaultpb.Custodian) fsm.Custodian {
-	return fsm.Custodian{Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey()}
+	return fsm.Custodian{
+		Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey(),
+		Declared: fsm.Declaration{Person: c.GetPerson(), Organisation: c.GetOrganisation(), Superior: c.GetSuperior()},
+	}
 }
 
 func rosterNodeToPB(n fsm.RosterNode) *vaultpb.RosterNode {
@@ -38,7 +43,7 @@ func viewToPB(v seal.SignedView) *vaultpb.NodeView {
 
 func rosterToPB(r fsm.Roster) *vaultpb.Roster {
 	out := &vaultpb.Roster{
-		Dealing: string(r.Dealing), Generation: r.Generation, Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Custodians: each(r.Custodians, custodianToPB), Previous: r.Previous[:],
+		Dealing: string(r.Dealing), Generation: r.Generation, Exception: r.Exception, Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Custodians: each(r.Custodians, custodianToPB), Previous: r.Previous[:],
 		Nodes:      each(r.Nodes, rosterNodeToPB),
 		Signatures: each(r.Signatures, rosterSignatureToPB),
 	}
@@ -50,7 +55,7 @@ func rosterToPB(r fsm.Roster) *vaultpb.Roster {
 
 func rosterFromPB(r *vaultpb.Roster) (fsm.Roster, error) {
 	out := fsm.Roster{
-		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(),
+		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(), Exception: r.GetException(),
 		Version: r.GetVersion(), ClusterID: r.GetClusterId(), Threshold: r.GetThreshold(), Custodians: each(r.GetCustodians(), custodianFromPB),
 		Nodes: each(r.GetNodes(), func(n *vaultpb.RosterNode) fsm.RosterNode {
 			return fsm.RosterNode{ID: fsm.NodeID(n.GetId()), ExchangeKey: n.GetExchangeKey(), IdentityKey: n.GetIdentityKey()}

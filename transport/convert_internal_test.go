@@ -96,7 +96,7 @@ func conversions() map[string]conversion {
 		"roster":      {roster, func() proto.Message { return rosterToPB(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
 		"step":        {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
 		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it"}},
-		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal}},
+		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
 		"answer":      {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
 		"budget":      {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
 		"approval":    {approval, func() proto.Message { return approvalToPB(*approval) }, nil, nil},
@@ -106,10 +106,10 @@ func conversions() map[string]conversion {
 		"receipt":     {receipt, func() proto.Message { return receiptToPB(*receipt) }, nil, nil},
 		"lack":        {lack, func() proto.Message { return lackToPB(*lack) }, nil, map[string]string{"Operations": "the capabilities have them"}},
 		"label":       {label, func() proto.Message { return labelToPB(*label) }, nil, nil},
-		"custodian":   {custodian, func() proto.Message { return custodianToPB(*custodian) }, nil, nil},
-		"commitment":  {commitment, func() proto.Message { return commitmentToPB(*commitment) }, nil, map[string]string{"Signature": "checked by every replica already"}},
+		"custodian":   {custodian, func() proto.Message { return custodianToPB(*custodian) }, map[string][]string{"person": {"Declared"}, "organisation": {"Declared"}, "superior": {"Declared"}}, nil},
+		"commitment":  {commitment, func() proto.Message { return commitmentToPB(*commitment) }, nil, map[string]string{"Signature": "checked by every replica already", "Acknowledgement": inMinutes}},
 		"ceremony": {open, func() proto.Message { return ceremonyToPB(*open) }, map[string][]string{"appointment": {"Appointment", "StartedIndex"}},
-			map[string]string{"DealerBoot": internal}},
+			map[string]string{"DealerBoot": internal, "Setting": inMinutes}},
 		"event page": {page, func() proto.Message { return eventsToPB(*page) }, map[string][]string{"items": {"Events"}, "next_page_token": {"Next"}}, nil},
 		"rosters": {rosters, func() proto.Message { return mastersToPB(*rosters) },
 			map[string][]string{"rosters": {"Chain"}, "master": {"Master", "Mastered", "Drills", "Rotation"}}, nil},
@@ -413,3 +413,5 @@ func TestNodeActionsFromPB(t *testing.T) {
 		}
 	}
 }
+
+const inMinutes = "the minutes have it"

@@ -108,6 +108,7 @@ var outcomes = map[string]struct {
 	// Of a custodian's own files, which no node sees.
 	"ceremony.ErrIdentity":   {ceremony.ErrIdentity, outcome{hidden, codes.Internal, 1}},
 	"ceremony.ErrPassphrase": {ceremony.ErrPassphrase, outcome{hidden, codes.Internal, 1}},
+	"ceremony.ErrPaper":      {ceremony.ErrPaper, outcome{hidden, codes.Internal, 1}},
 	"ceremony.ErrPin":        {ceremony.ErrPin, outcome{hidden, codes.Internal, 1}},
 	"ceremony.ErrNoShare":    {ceremony.ErrNoShare, outcome{hidden, codes.Internal, 1}},
 	"ceremony.ErrShareHeld":  {ceremony.ErrShareHeld, outcome{hidden, codes.Internal, 1}},

@@ -98,6 +98,7 @@ type Vault struct {
 	Classes *Classes
 	Uses    *Uses
 	Backups *Backups
+	Minutes *Minutes
 
 	Authority *Authority
 
@@ -147,6 +148,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
+	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
 	v.due = &scheduler{plane: v.Control, guard: g, keys: v.Keys}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {

@@ -493,6 +493,11 @@ func (c *Client) ListCeremonies(ctx context.Context, in *vaultpb.ListCeremoniesR
 	return invoke[vaultpb.ListCeremoniesReply](ctx, c, vaultpb.Ceremonies_ListCeremonies_FullMethodName, in, opts)
 }
 
+// GetMinutes returns the signed minutes of a ceremony that has ended. Auditors get them, too.
+func (c *Client) GetMinutes(ctx context.Context, in *vaultpb.GetMinutesRequest, opts ...grpc.CallOption) (*vaultpb.GetMinutesReply, error) {
+	return invoke[vaultpb.GetMinutesReply](ctx, c, vaultpb.Ceremonies_GetMinutes_FullMethodName, in, opts)
+}
+
 // GetRosters returns the chain of rosters in force and the public half of the master in force.
 func (c *Client) GetRosters(ctx context.Context, in *vaultpb.GetRostersRequest, opts ...grpc.CallOption) (*vaultpb.GetRostersReply, error) {
 	return invoke[vaultpb.GetRostersReply](ctx, c, vaultpb.Ceremonies_GetRosters_FullMethodName, in, opts)

@@ -13560,10 +13560,14 @@ func (x *ProvenRecord) GetPath() [][]byte {
 }
 
 type Custodian struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Recipient     string                 `protobuf:"bytes,2,opt,name=recipient,proto3" json:"recipient,omitempty"`                     // age1…
-	SigningKey    []byte                 `protobuf:"bytes,3,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // Ed25519, 32 bytes
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Recipient  string                 `protobuf:"bytes,2,opt,name=recipient,proto3" json:"recipient,omitempty"`                     // age1…
+	SigningKey []byte                 `protobuf:"bytes,3,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // Ed25519, 32 bytes
+	// What the custodian says of himself; all may be empty.
+	Person        string `protobuf:"bytes,4,opt,name=person,proto3" json:"person,omitempty"` // full name
+	Organisation  string `protobuf:"bytes,5,opt,name=organisation,proto3" json:"organisation,omitempty"`
+	Superior      string `protobuf:"bytes,6,opt,name=superior,proto3" json:"superior,omitempty"` // full name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13617,6 +13621,27 @@ func (x *Custodian) GetSigningKey() []byte {
 		return x.SigningKey
 	}
 	return nil
+}
+
+func (x *Custodian) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+func (x *Custodian) GetOrganisation() string {
+	if x != nil {
+		return x.Organisation
+	}
+	return ""
+}
+
+func (x *Custodian) GetSuperior() string {
+	if x != nil {
+		return x.Superior
+	}
+	return ""
 }
 
 type RosterNode struct {
@@ -13743,6 +13768,7 @@ type Roster struct {
 	Dealing       string                 `protobuf:"bytes,8,opt,name=dealing,proto3" json:"dealing,omitempty"`                                   // ceremony that dealt the shares; empty: the genesis
 	Generation    uint32                 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"`                            // of their master; 0: of the genesis
 	RestartWithin *durationpb.Duration   `protobuf:"bytes,10,opt,name=restart_within,json=restartWithin,proto3" json:"restart_within,omitempty"` // for how long a node's restart key is given back; absent: 1 hour; negative: never
+	Exception     string                 `protobuf:"bytes,11,opt,name=exception,proto3" json:"exception,omitempty"`                              // why one person may have two shares, or command as many as the threshold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13847,6 +13873,13 @@ func (x *Roster) GetRestartWithin() *durationpb.Duration {
 	return nil
 }
 
+func (x *Roster) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
+}
+
 type StartChangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -13854,7 +13887,8 @@ type StartChangeRequest struct {
 	Custodians    []*Custodian           `protobuf:"bytes,3,rep,name=custodians,proto3" json:"custodians,omitempty"` // all of the next roster
 	NewMaster     bool                   `protobuf:"varint,4,opt,name=new_master,json=newMaster,proto3" json:"new_master,omitempty"`
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"` // 0: 1 hour
+	Ttl           *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`             // 0: 1 hour
+	Exception     string                 `protobuf:"bytes,7,opt,name=exception,proto3" json:"exception,omitempty"` // see Roster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13929,6 +13963,13 @@ func (x *StartChangeRequest) GetTtl() *durationpb.Duration {
 		return x.Ttl
 	}
 	return nil
+}
+
+func (x *StartChangeRequest) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
 }
 
 type ConsentRequest struct {
@@ -14229,6 +14270,110 @@ func (x *Rotation) GetExcept() []string {
 	return nil
 }
 
+type GetMinutesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`       // empty: the ceremony that ended last
+	Place         string                 `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"` // where it was held, by the caller's word
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMinutesRequest) Reset() {
+	*x = GetMinutesRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMinutesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMinutesRequest) ProtoMessage() {}
+
+func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
+func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+}
+
+func (x *GetMinutesRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *GetMinutesRequest) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+type GetMinutesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Minutes       []byte                 `protobuf:"bytes,1,opt,name=minutes,proto3" json:"minutes,omitempty"` // the signed JSON file
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMinutesReply) Reset() {
+	*x = GetMinutesReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMinutesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMinutesReply) ProtoMessage() {}
+
+func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
+func (*GetMinutesReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+}
+
+func (x *GetMinutesReply) GetMinutes() []byte {
+	if x != nil {
+		return x.Minutes
+	}
+	return nil
+}
+
+func (x *GetMinutesReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type DrillRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -14241,7 +14386,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14253,7 +14398,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14266,7 +14411,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -14309,7 +14454,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14321,7 +14466,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14334,7 +14479,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -14363,14 +14508,15 @@ type StartGenesisRequest struct {
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	Custodians    []*Custodian           `protobuf:"bytes,3,rep,name=custodians,proto3" json:"custodians,omitempty"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"` // 0: 1 hour
+	Ttl           *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`             // 0: 1 hour
+	Exception     string                 `protobuf:"bytes,5,opt,name=exception,proto3" json:"exception,omitempty"` // see Roster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14382,7 +14528,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14395,7 +14541,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -14426,6 +14572,13 @@ func (x *StartGenesisRequest) GetTtl() *durationpb.Duration {
 	return nil
 }
 
+func (x *StartGenesisRequest) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
+}
+
 type CommitEntropyRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	RequestId       string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -14440,7 +14593,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14452,7 +14605,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14465,7 +14618,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -14522,7 +14675,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14534,7 +14687,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14547,7 +14700,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -14590,7 +14743,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14602,7 +14755,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14615,7 +14768,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -14658,7 +14811,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14670,7 +14823,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14683,7 +14836,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -14724,7 +14877,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14736,7 +14889,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14749,7 +14902,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -14778,7 +14931,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14790,7 +14943,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14803,7 +14956,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -14845,7 +14998,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14857,7 +15010,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14870,7 +15023,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -14908,7 +15061,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14920,7 +15073,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14933,7 +15086,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -14989,7 +15142,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15001,7 +15154,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15014,7 +15167,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -15050,7 +15203,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15062,7 +15215,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15075,7 +15228,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -15118,7 +15271,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15130,7 +15283,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15143,7 +15296,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -15187,7 +15340,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15199,7 +15352,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15212,7 +15365,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -15262,7 +15415,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15274,7 +15427,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15287,7 +15440,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -15331,7 +15484,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15343,7 +15496,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15356,7 +15509,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -15404,7 +15557,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15416,7 +15569,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15429,7 +15582,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -15455,7 +15608,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15467,7 +15620,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15480,7 +15633,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -15500,7 +15653,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15512,7 +15665,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15525,7 +15678,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -15552,7 +15705,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15564,7 +15717,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15577,7 +15730,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -15621,7 +15774,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15633,7 +15786,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15646,7 +15799,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *Ceremony) GetId() string {
@@ -15795,7 +15948,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15807,7 +15960,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15820,7 +15973,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -15870,7 +16023,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15882,7 +16035,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15895,7 +16048,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -15940,7 +16093,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15952,7 +16105,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15965,7 +16118,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -16020,7 +16173,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16032,7 +16185,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16045,7 +16198,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -16075,7 +16228,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16087,7 +16240,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16100,7 +16253,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -16146,7 +16299,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16158,7 +16311,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16171,7 +16324,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 type GetRostersReply struct {
@@ -16189,7 +16342,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16201,7 +16354,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16214,7 +16367,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -16261,7 +16414,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16273,7 +16426,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16286,7 +16439,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -16306,7 +16459,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16318,7 +16471,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16331,7 +16484,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -16363,7 +16516,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16375,7 +16528,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16388,7 +16541,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *NodeView) GetNode() string {
@@ -16443,7 +16596,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16455,7 +16608,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16468,7 +16621,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -16499,7 +16652,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16511,7 +16664,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16524,7 +16677,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -17826,12 +17979,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"^\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xb6\x01\n" +
 	"\tCustodian\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\trecipient\x18\x02 \x01(\tR\trecipient\x12\x1f\n" +
 	"\vsigning_key\x18\x03 \x01(\fR\n" +
-	"signingKey\"b\n" +
+	"signingKey\x12\x16\n" +
+	"\x06person\x18\x04 \x01(\tR\x06person\x12\"\n" +
+	"\forganisation\x18\x05 \x01(\tR\forganisation\x12\x1a\n" +
+	"\bsuperior\x18\x06 \x01(\tR\bsuperior\"b\n" +
 	"\n" +
 	"RosterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -17839,7 +17995,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fidentity_key\x18\x03 \x01(\fR\videntityKey\"M\n" +
 	"\x0fRosterSignature\x12\x1c\n" +
 	"\tcustodian\x18\x01 \x01(\tR\tcustodian\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xae\x03\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xcc\x03\n" +
 	"\x06Roster\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -17858,7 +18014,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"generation\x18\t \x01(\rR\n" +
 	"generation\x12@\n" +
 	"\x0erestart_within\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\rrestartWithin\"\xf3\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\rrestartWithin\x12\x1c\n" +
+	"\texception\x18\v \x01(\tR\texception\"\x91\x02\n" +
 	"\x12StartChangeRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
@@ -17869,7 +18026,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"new_master\x18\x04 \x01(\bR\tnewMaster\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12+\n" +
-	"\x03ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\xab\x01\n" +
+	"\x03ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1c\n" +
+	"\texception\x18\a \x01(\tR\texception\"\xab\x01\n" +
 	"\x0eConsentRequest\x12\x1a\n" +
 	"\bceremony\x18\x01 \x01(\tR\bceremony\x12\x1c\n" +
 	"\tcustodian\x18\x02 \x01(\tR\tcustodian\x12)\n" +
@@ -17895,7 +18053,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rnodes_waiting\x18\x05 \x03(\tR\fnodesWaiting\x12\x1a\n" +
 	"\breceipts\x18\x06 \x03(\tR\breceipts\x12)\n" +
 	"\x10receipts_missing\x18\a \x03(\tR\x0freceiptsMissing\x12\x16\n" +
-	"\x06except\x18\b \x03(\tR\x06except\"\x7f\n" +
+	"\x06except\x18\b \x03(\tR\x06except\"9\n" +
+	"\x11GetMinutesRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05place\x18\x02 \x01(\tR\x05place\"A\n" +
+	"\x0fGetMinutesReply\x12\x18\n" +
+	"\aminutes\x18\x01 \x01(\fR\aminutes\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x7f\n" +
 	"\fDrillRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
@@ -17905,7 +18069,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0eCustodianDrill\x12\x1c\n" +
 	"\tcustodian\x18\x01 \x01(\tR\tcustodian\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12,\n" +
-	"\x03due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\"\xbd\x01\n" +
+	"\x03due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\"\xdb\x01\n" +
 	"\x13StartGenesisRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
@@ -17913,7 +18077,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"custodians\x18\x03 \x03(\v2\x1c.conclave.vault.v1.CustodianR\n" +
 	"custodians\x12+\n" +
-	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\xd8\x01\n" +
+	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1c\n" +
+	"\texception\x18\x05 \x01(\tR\texception\"\xd8\x01\n" +
 	"\x14CommitEntropyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1a\n" +
@@ -18221,7 +18386,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rGetCheckpoint\x12'.conclave.vault.v1.GetCheckpointRequest\x1a\".conclave.vault.v1.CheckpointReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/log/checkpoint\x12v\n" +
 	"\bProveKey\x12\".conclave.vault.v1.ProveKeyRequest\x1a .conclave.vault.v1.ProveKeyReply\"$\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/keys/{name=**}:proof\x12g\n" +
 	"\x05Watch\x12\x1f.conclave.vault.v1.WatchRequest\x1a\x1d.conclave.vault.v1.WatchReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/events:watch0\x01\x12f\n" +
-	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\x88\x0e\n" +
+	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\xe0\x0e\n" +
 	"\n" +
 	"Ceremonies\x12X\n" +
 	"\fStartGenesis\x12&.conclave.vault.v1.StartGenesisRequest\x1a .conclave.vault.v1.CeremonyReply\x12Z\n" +
@@ -18241,7 +18406,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fRetireMaster\x12&.conclave.vault.v1.RetireMasterRequest\x1a$.conclave.vault.v1.RetireMasterReply\x12L\n" +
 	"\x05Drill\x12\x1f.conclave.vault.v1.DrillRequest\x1a\".conclave.vault.v1.GetRostersReply\x12p\n" +
 	"\vGetCeremony\x12%.conclave.vault.v1.GetCeremonyRequest\x1a .conclave.vault.v1.CeremonyReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/ceremony\x12~\n" +
-	"\x0eListCeremonies\x12(.conclave.vault.v1.ListCeremoniesRequest\x1a&.conclave.vault.v1.ListCeremoniesReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/ceremonies\x12o\n" +
+	"\x0eListCeremonies\x12(.conclave.vault.v1.ListCeremoniesRequest\x1a&.conclave.vault.v1.ListCeremoniesReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/ceremonies\x12V\n" +
+	"\n" +
+	"GetMinutes\x12$.conclave.vault.v1.GetMinutesRequest\x1a\".conclave.vault.v1.GetMinutesReply\x12o\n" +
 	"\n" +
 	"GetRosters\x12$.conclave.vault.v1.GetRostersRequest\x1a\".conclave.vault.v1.GetRostersReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/rosters\x12P\n" +
 	"\bGetViews\x12\".conclave.vault.v1.GetViewsRequest\x1a .conclave.vault.v1.GetViewsReplyB6Z4github.com/conclave-vault/conclave/transport/vaultpbb\x06proto3"
@@ -18259,7 +18426,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 223)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 225)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                   // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                  // 1: conclave.vault.v1.NodeAction
@@ -18447,111 +18614,113 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*RetireMasterRequest)(nil),      // 183: conclave.vault.v1.RetireMasterRequest
 	(*RetireMasterReply)(nil),        // 184: conclave.vault.v1.RetireMasterReply
 	(*Rotation)(nil),                 // 185: conclave.vault.v1.Rotation
-	(*DrillRequest)(nil),             // 186: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),           // 187: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),      // 188: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),     // 189: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),     // 190: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),  // 191: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),       // 192: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),          // 193: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),       // 194: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),         // 195: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),              // 196: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),     // 197: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),       // 198: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),        // 199: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),  // 200: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),   // 201: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),              // 202: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),       // 203: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),    // 204: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),      // 205: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),            // 206: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                 // 207: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),             // 208: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),        // 209: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                     // 210: conclave.vault.v1.Deal
-	(*SealedShare)(nil),              // 211: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),             // 212: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),        // 213: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),          // 214: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),          // 215: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),            // 216: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                 // 217: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),               // 218: conclave.vault.v1.ViewMember
-	(*Master)(nil),                   // 219: conclave.vault.v1.Master
-	nil,                              // 220: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                              // 221: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                              // 222: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                              // 223: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                              // 224: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),    // 225: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 226: google.protobuf.Duration
+	(*GetMinutesRequest)(nil),        // 186: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),          // 187: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),             // 188: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),           // 189: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),      // 190: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),     // 191: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),     // 192: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),  // 193: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),       // 194: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),          // 195: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),       // 196: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),         // 197: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),              // 198: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),     // 199: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),       // 200: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),        // 201: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),  // 202: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),   // 203: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),              // 204: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),       // 205: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),    // 206: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),      // 207: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),            // 208: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                 // 209: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),             // 210: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),        // 211: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                     // 212: conclave.vault.v1.Deal
+	(*SealedShare)(nil),              // 213: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),             // 214: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),        // 215: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),          // 216: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),          // 217: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),            // 218: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                 // 219: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),               // 220: conclave.vault.v1.ViewMember
+	(*Master)(nil),                   // 221: conclave.vault.v1.Master
+	nil,                              // 222: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                              // 223: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                              // 224: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                              // 225: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                              // 226: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),    // 227: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 228: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	225, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	225, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	227, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	227, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	16,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	226, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	225, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	228, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	227, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
 	20,  // 7: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	225, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	227, // 8: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	2,   // 9: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	16,  // 10: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	16,  // 11: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	225, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	225, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	226, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	227, // 12: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	227, // 13: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	228, // 14: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 15: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	225, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	226, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	227, // 16: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	228, // 17: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	20,  // 18: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	19,  // 19: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 20: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	225, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	227, // 21: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	21,  // 22: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	43,  // 23: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	16,  // 24: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	23,  // 25: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	225, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	226, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	225, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	225, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	225, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	225, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	225, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	225, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	225, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	225, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	225, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	225, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	227, // 26: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	228, // 27: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	227, // 28: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	227, // 29: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	227, // 30: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	227, // 31: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	227, // 32: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	227, // 33: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	227, // 34: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	227, // 35: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	227, // 36: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	227, // 37: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	28,  // 38: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	225, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	225, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	225, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	225, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	226, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	227, // 39: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	227, // 40: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	227, // 41: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	227, // 42: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	228, // 43: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	22,  // 44: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	24,  // 45: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	225, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	225, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	227, // 46: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	227, // 47: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	22,  // 48: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	225, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	225, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	227, // 49: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	227, // 50: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	29,  // 51: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	225, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	226, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	226, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	226, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	227, // 52: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	228, // 53: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	228, // 54: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	228, // 55: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	31,  // 56: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	226, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	228, // 57: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	32,  // 58: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	226, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	225, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	226, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	228, // 59: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	227, // 60: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	228, // 61: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	30,  // 62: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	30,  // 63: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	30,  // 64: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -18559,141 +18728,141 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	30,  // 66: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
 	42,  // 67: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	42,  // 68: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	220, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	221, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	222, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	223, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	222, // 69: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	223, // 70: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	224, // 71: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	225, // 72: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	69,  // 73: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	225, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	225, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	227, // 74: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	227, // 75: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
 	185, // 76: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	187, // 77: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	189, // 77: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	70,  // 78: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	226, // 79: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	225, // 80: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	225, // 81: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	226, // 82: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	225, // 83: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	225, // 84: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	228, // 79: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	227, // 80: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	227, // 81: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	228, // 82: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	227, // 83: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	227, // 84: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	77,  // 85: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	225, // 86: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	227, // 86: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	79,  // 87: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	78,  // 88: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	226, // 89: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	225, // 90: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	226, // 91: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	228, // 89: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	227, // 90: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	228, // 91: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	97,  // 92: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	225, // 93: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	227, // 93: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	97,  // 94: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	226, // 95: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	226, // 96: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	228, // 95: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	228, // 96: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	96,  // 97: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	96,  // 98: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	225, // 99: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	225, // 100: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	225, // 101: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	226, // 102: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	225, // 103: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	225, // 104: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	225, // 105: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	226, // 106: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	227, // 99: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	227, // 100: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	227, // 101: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	228, // 102: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	227, // 103: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	227, // 104: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	227, // 105: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	228, // 106: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	99,  // 107: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	147, // 108: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	225, // 109: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	227, // 109: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	98,  // 110: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	98,  // 111: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 112: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 113: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	226, // 114: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	225, // 115: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	225, // 116: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	225, // 117: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	228, // 114: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	227, // 115: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	227, // 116: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	227, // 117: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	110, // 118: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	110, // 119: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	225, // 120: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	227, // 120: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	110, // 121: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	114, // 122: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	226, // 123: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	228, // 123: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	121, // 124: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	225, // 125: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	224, // 126: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	227, // 125: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	226, // 126: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	126, // 127: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	225, // 128: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	227, // 128: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	111, // 129: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	38,  // 130: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	15,  // 131: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	129, // 132: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	32,  // 133: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	167, // 134: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	225, // 135: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	227, // 135: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	32,  // 136: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	133, // 137: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	138, // 138: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	138, // 139: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	225, // 140: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	227, // 140: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	139, // 141: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	140, // 142: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	225, // 143: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	225, // 144: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	227, // 143: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	227, // 144: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	146, // 145: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	225, // 146: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	227, // 146: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 147: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
 	96,  // 148: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	225, // 149: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	227, // 149: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	161, // 150: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	225, // 151: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	225, // 152: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	227, // 151: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	227, // 152: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	161, // 153: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	225, // 154: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	227, // 154: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	164, // 155: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	225, // 156: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	227, // 156: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
 	168, // 157: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	167, // 158: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	225, // 159: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	227, // 159: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
 	171, // 160: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	173, // 161: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	176, // 162: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	177, // 163: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
 	178, // 164: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
 	179, // 165: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	226, // 166: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	228, // 166: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
 	177, // 167: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	226, // 168: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	228, // 168: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
 	185, // 169: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	225, // 170: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	225, // 171: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	227, // 170: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	227, // 171: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
 	177, // 172: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	226, // 173: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	193, // 174: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	196, // 175: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	207, // 176: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	228, // 173: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	195, // 174: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	198, // 175: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	209, // 176: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
 	180, // 177: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	226, // 178: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	228, // 178: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
 	97,  // 179: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
 	179, // 180: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	207, // 181: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	207, // 182: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	225, // 183: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	225, // 184: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	225, // 185: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	209, // 181: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	209, // 182: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	227, // 183: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	227, // 184: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	227, // 185: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
 	180, // 186: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	208, // 187: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	209, // 188: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	210, // 189: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	212, // 190: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	202, // 191: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	225, // 192: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	211, // 193: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	225, // 194: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	210, // 187: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	211, // 188: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	212, // 189: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	214, // 190: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	204, // 191: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	227, // 192: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	213, // 193: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	227, // 194: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
 	180, // 195: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	219, // 196: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	221, // 196: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
 	178, // 197: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	217, // 198: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	218, // 199: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	219, // 198: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	220, // 199: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
 	178, // 200: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
 	185, // 201: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	187, // 202: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	225, // 203: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	189, // 202: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	227, // 203: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
 	3,   // 204: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
 	9,   // 205: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
 	10,  // 206: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
@@ -18777,129 +18946,131 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	174, // 284: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
 	157, // 285: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
 	165, // 286: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	188, // 287: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	189, // 288: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	190, // 289: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	191, // 290: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	192, // 291: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	194, // 292: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	197, // 293: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	198, // 294: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	199, // 295: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	200, // 296: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	201, // 297: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	190, // 287: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	191, // 288: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	192, // 289: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	193, // 290: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	194, // 291: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	196, // 292: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	199, // 293: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	200, // 294: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	201, // 295: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	202, // 296: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	203, // 297: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
 	181, // 298: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
 	182, // 299: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
 	183, // 300: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	186, // 301: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	203, // 302: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	204, // 303: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	213, // 304: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	215, // 305: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	18,  // 306: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 307: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 308: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	160, // 309: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	18,  // 310: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 311: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 312: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	18,  // 313: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	27,  // 314: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	18,  // 315: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	18,  // 316: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 317: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	18,  // 318: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 319: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 320: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	35,  // 321: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	37,  // 322: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	35,  // 323: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	27,  // 324: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	41,  // 325: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	47,  // 326: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	49,  // 327: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	51,  // 328: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	49,  // 329: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	54,  // 330: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	56,  // 331: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	60,  // 332: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	58,  // 333: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	62,  // 334: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	64,  // 335: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	66,  // 336: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 337: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	76,  // 338: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	81,  // 339: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	83,  // 340: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	27,  // 341: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	89,  // 342: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	93,  // 343: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 344: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	93,  // 345: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	95,  // 346: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	27,  // 347: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 348: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	27,  // 349: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	104, // 350: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	86,  // 351: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	86,  // 352: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	27,  // 353: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	106, // 354: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	72,  // 355: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	108, // 356: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	74,  // 357: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	113, // 358: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	113, // 359: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	115, // 360: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	27,  // 361: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	27,  // 362: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	27,  // 363: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	120, // 364: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	123, // 365: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	125, // 366: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	128, // 367: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	27,  // 368: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	132, // 369: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	135, // 370: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	137, // 371: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	137, // 372: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	137, // 373: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	27,  // 374: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	27,  // 375: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	145, // 376: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	149, // 377: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	151, // 378: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	153, // 379: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	155, // 380: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	27,  // 381: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	160, // 382: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	163, // 383: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	170, // 384: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	173, // 385: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	175, // 386: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	158, // 387: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	166, // 388: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	206, // 389: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 390: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 391: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 392: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 393: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	195, // 394: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	206, // 395: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 396: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 397: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 398: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 399: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 400: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	206, // 401: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	184, // 402: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	214, // 403: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	206, // 404: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	205, // 405: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	214, // 406: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	216, // 407: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	306, // [306:408] is the sub-list for method output_type
-	204, // [204:306] is the sub-list for method input_type
+	188, // 301: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	205, // 302: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	206, // 303: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	186, // 304: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	215, // 305: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	217, // 306: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	18,  // 307: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 308: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 309: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	160, // 310: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	18,  // 311: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 312: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 313: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	18,  // 314: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	27,  // 315: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	18,  // 316: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	18,  // 317: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 318: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	18,  // 319: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 320: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 321: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	35,  // 322: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	37,  // 323: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	35,  // 324: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	27,  // 325: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	41,  // 326: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	47,  // 327: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	49,  // 328: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	51,  // 329: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	49,  // 330: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	54,  // 331: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	56,  // 332: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	60,  // 333: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	58,  // 334: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	62,  // 335: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	64,  // 336: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	66,  // 337: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 338: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	76,  // 339: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	81,  // 340: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	83,  // 341: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	27,  // 342: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	89,  // 343: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	93,  // 344: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 345: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	93,  // 346: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	95,  // 347: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	27,  // 348: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 349: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	27,  // 350: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	104, // 351: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	86,  // 352: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	86,  // 353: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	27,  // 354: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	106, // 355: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	72,  // 356: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	108, // 357: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	74,  // 358: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	113, // 359: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	113, // 360: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	115, // 361: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	27,  // 362: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 363: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	27,  // 364: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	120, // 365: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	123, // 366: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	125, // 367: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	128, // 368: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	27,  // 369: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	132, // 370: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	135, // 371: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	137, // 372: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 373: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	137, // 374: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	27,  // 375: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	27,  // 376: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	145, // 377: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	149, // 378: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	151, // 379: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	153, // 380: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	155, // 381: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	27,  // 382: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	160, // 383: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	163, // 384: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	170, // 385: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	173, // 386: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	175, // 387: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	158, // 388: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	166, // 389: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	208, // 390: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 391: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 392: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 393: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 394: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	197, // 395: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	208, // 396: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 397: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 398: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 399: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 400: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 401: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	208, // 402: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	184, // 403: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	216, // 404: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	208, // 405: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	207, // 406: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	187, // 407: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	216, // 408: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	218, // 409: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	307, // [307:410] is the sub-list for method output_type
+	204, // [204:307] is the sub-list for method input_type
 	204, // [204:204] is the sub-list for extension type_name
 	204, // [204:204] is the sub-list for extension extendee
 	0,   // [0:204] is the sub-list for field type_name
@@ -18926,7 +19097,7 @@ func file_transport_vaultpb_vault_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   223,
+			NumMessages:   225,
 			NumExtensions: 0,
 			NumServices:   9,
 		},

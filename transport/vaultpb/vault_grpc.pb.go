@@ -3939,6 +3939,7 @@ const (
 	Ceremonies_Drill_FullMethodName            = "/conclave.vault.v1.Ceremonies/Drill"
 	Ceremonies_GetCeremony_FullMethodName      = "/conclave.vault.v1.Ceremonies/GetCeremony"
 	Ceremonies_ListCeremonies_FullMethodName   = "/conclave.vault.v1.Ceremonies/ListCeremonies"
+	Ceremonies_GetMinutes_FullMethodName       = "/conclave.vault.v1.Ceremonies/GetMinutes"
 	Ceremonies_GetRosters_FullMethodName       = "/conclave.vault.v1.Ceremonies/GetRosters"
 	Ceremonies_GetViews_FullMethodName         = "/conclave.vault.v1.Ceremonies/GetViews"
 )
@@ -3983,6 +3984,8 @@ type CeremoniesClient interface {
 	GetCeremony(ctx context.Context, in *GetCeremonyRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// ListCeremonies returns the last ones, the oldest first. Of rosters and of appointments each custodian may have one open.
 	ListCeremonies(ctx context.Context, in *ListCeremoniesRequest, opts ...grpc.CallOption) (*ListCeremoniesReply, error)
+	// GetMinutes returns the signed minutes of a ceremony that has ended. Auditors get them, too.
+	GetMinutes(ctx context.Context, in *GetMinutesRequest, opts ...grpc.CallOption) (*GetMinutesReply, error)
 	// GetRosters returns the chain of rosters in force and the public half of the master in force.
 	GetRosters(ctx context.Context, in *GetRostersRequest, opts ...grpc.CallOption) (*GetRostersReply, error)
 	// GetViews has every node of the roster sign, over the caller's nonce, who belongs to the cluster now.
@@ -4167,6 +4170,16 @@ func (c *ceremoniesClient) ListCeremonies(ctx context.Context, in *ListCeremonie
 	return out, nil
 }
 
+func (c *ceremoniesClient) GetMinutes(ctx context.Context, in *GetMinutesRequest, opts ...grpc.CallOption) (*GetMinutesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMinutesReply)
+	err := c.cc.Invoke(ctx, Ceremonies_GetMinutes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *ceremoniesClient) GetRosters(ctx context.Context, in *GetRostersRequest, opts ...grpc.CallOption) (*GetRostersReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetRostersReply)
@@ -4227,6 +4240,8 @@ type CeremoniesServer interface {
 	GetCeremony(context.Context, *GetCeremonyRequest) (*CeremonyReply, error)
 	// ListCeremonies returns the last ones, the oldest first. Of rosters and of appointments each custodian may have one open.
 	ListCeremonies(context.Context, *ListCeremoniesRequest) (*ListCeremoniesReply, error)
+	// GetMinutes returns the signed minutes of a ceremony that has ended. Auditors get them, too.
+	GetMinutes(context.Context, *GetMinutesRequest) (*GetMinutesReply, error)
 	// GetRosters returns the chain of rosters in force and the public half of the master in force.
 	GetRosters(context.Context, *GetRostersRequest) (*GetRostersReply, error)
 	// GetViews has every node of the roster sign, over the caller's nonce, who belongs to the cluster now.
@@ -4291,6 +4306,9 @@ func (UnimplementedCeremoniesServer) GetCeremony(context.Context, *GetCeremonyRe
 }
 func (UnimplementedCeremoniesServer) ListCeremonies(context.Context, *ListCeremoniesRequest) (*ListCeremoniesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListCeremonies not implemented")
+}
+func (UnimplementedCeremoniesServer) GetMinutes(context.Context, *GetMinutesRequest) (*GetMinutesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMinutes not implemented")
 }
 func (UnimplementedCeremoniesServer) GetRosters(context.Context, *GetRostersRequest) (*GetRostersReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRosters not implemented")
@@ -4625,6 +4643,24 @@ func _Ceremonies_ListCeremonies_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Ceremonies_GetMinutes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMinutesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).GetMinutes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_GetMinutes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).GetMinutes(ctx, req.(*GetMinutesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Ceremonies_GetRosters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetRostersRequest)
 	if err := dec(in); err != nil {
@@ -4735,6 +4771,10 @@ var Ceremonies_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListCeremonies",
 			Handler:    _Ceremonies_ListCeremonies_Handler,
+		},
+		{
+			MethodName: "GetMinutes",
+			Handler:    _Ceremonies_GetMinutes_Handler,
 		},
 		{
 			MethodName: "GetRosters",

@@ -90,12 +90,14 @@ type rosterText struct {
 	Dealing    fsm.CeremonyID  `json:"dealing,omitempty"`
 	Generation uint32          `json:"generation,omitempty"`
 	Restart    time.Duration   `json:"restart_within_ns,omitempty"`
+	Exception  string          `json:"exception,omitempty"`
 }
 
 type custodianText struct {
 	Name       fsm.CustodianName `json:"name"`
 	Recipient  string            `json:"recipient"`
 	SigningKey []byte            `json:"signing_key"`
+	Declared   fsm.Declaration   `json:"declared,omitzero"`
 }
 
 type nodeText struct {
@@ -126,7 +128,7 @@ func (m Manifest) encode() ([]byte, error) {
 			return rosterText{
 				r.Version, r.Threshold, each(r.Custodians, func(c fsm.Custodian) custodianText { return custodianText(c) }),
 				each(r.Nodes, func(n fsm.RosterNode) nodeText { return nodeText(n) }),
-				each(r.Signatures, func(s fsm.RosterSignature) signatureText { return signatureText(s) }), r.Dealing, r.Generation, r.Restart,
+				each(r.Signatures, func(s fsm.RosterSignature) signatureText { return signatureText(s) }), r.Dealing, r.Generation, r.Restart, r.Exception,
 			}
 		}),
 	}
@@ -157,7 +159,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 			ClusterID: t.Cluster, Version: r.Version, Threshold: r.Threshold, Custodians: each(r.Custodians, func(c custodianText) fsm.Custodian { return fsm.Custodian(c) }),
 			Nodes:      each(r.Nodes, func(n nodeText) fsm.RosterNode { return fsm.RosterNode(n) }),
 			Signatures: each(r.Signatures, func(s signatureText) fsm.RosterSignature { return fsm.RosterSignature(s) }),
-			Dealing:    r.Dealing, Generation: r.Generation, Restart: r.Restart,
+			Dealing:    r.Dealing, Generation: r.Generation, Restart: r.Restart, Exception: r.Exception,
 		}
 		if n := len(m.Rosters); n > 0 {
 			next.Previous = fsm.RosterHash(m.Rosters[n-1])

@@ -5,10 +5,8 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
 	"slices"
-	"strings"
 
 	"filippo.io/age"
 
@@ -30,8 +28,10 @@ type Identity struct {
 	name fsm.CustodianName
 	keys *identityKeys // a pointer, so that fmt does not reach them where Format is not asked
 
-	pins   []Pin
-	shares []StoredShare
+	pins     []Pin
+	shares   []StoredShare
+	declared fsm.Declaration
+	contacts []Contact
 }
 
 type identityKeys struct {
@@ -46,7 +46,8 @@ type Pin struct {
 	Roster    [32]byte
 	Version   uint32 // of the newest, from 1
 	Newest    [32]byte
-	Nodes     []fsm.NodeID // of the newest; none while that is the first
+	Dealing   fsm.CeremonyID // of the newest
+	Nodes     []fsm.NodeID   // of the newest; none while that is the first
 	// Agreed is the roster with which this custodian let the cluster begin a new epoch, on the node AgreedOn. A chain that has it is good, although it may lack the newest one seen before.
 	Agreed   [32]byte
 	AgreedOn fsm.NodeID
@@ -102,7 +103,16 @@ func (i *Identity) Name() fsm.CustodianName { return i.name }
 // Public returns the half that rosters list.
 func (i *Identity) Public() fsm.Custodian {
 	public := i.keys.sign.Public().(ed25519.PublicKey)
-	return fsm.Custodian{Name: i.name, Recipient: i.keys.age.Recipient().String(), SigningKey: slices.Clone(public)}
+	return fsm.Custodian{Name: i.name, Recipient: i.keys.age.Recipient().String(), SigningKey: slices.Clone(public), Declared: i.declared}
+}
+
+// Declare sets what the custodian's card says of him. ErrIdentity.
+func (i *Identity) Declare(d fsm.Declaration) error {
+	if err := d.Valid(); err != nil {
+		return fmt.Errorf("%w: %w", ErrIdentity, err)
+	}
+	i.declared = d
+	return nil
 }
 
 // Sign signs one of the framed messages of fsm or of this package (Ed25519).
@@ -162,7 +172,7 @@ func (i *Identity) FollowRosters(chain []fsm.Roster) (changed bool, err error) {
 	if pin.agreed(chain) {
 		pin.Agreed, pin.AgreedOn = [32]byte{}, "" // from here on newer ones count again
 	}
-	pin.Version, pin.Newest, pin.Nodes = version, newest, nil
+	pin.Version, pin.Newest, pin.Dealing, pin.Nodes = version, newest, chain[version-1].Dealing, nil
 	for _, n := range chain[version-1].Nodes {
 		pin.Nodes = append(pin.Nodes, n.ID)
 	}
@@ -323,64 +333,4 @@ func (i *Identity) Shares() []StoredShare { return slices.Clone(i.shares) }
 func (i *Identity) Wipe() {
 	clear(i.keys.sign)
 	i.keys.age = nil
-}
-
-// cardVersion starts a custodian's public card; another layout gets another number.
-const cardVersion = "conclave-custodian-1"
-
-// maxCardBytes is far above a card's about 190 bytes: what is longer is not read further.
-const maxCardBytes = 512
-
-// CheckName tells whether a custodian may have this name: the rule is fsm's, which refuses others in a roster. Names go into URIs,
-// files and tables unquoted. ErrIdentity.
-func CheckName(name fsm.CustodianName) error {
-	if err := fsm.ValidPersonName(string(name)); err != nil {
-		return fmt.Errorf("%w: %w", ErrIdentity, err)
-	}
-	return nil
-}
-
-// EncodePublic writes a custodian's public half as the one line that goes to whoever starts the genesis:
-// "conclave-custodian-1 NAME age1… BASE64(Ed25519 public key)".
-func EncodePublic(c fsm.Custodian) string {
-	return strings.Join([]string{cardVersion, string(c.Name), c.Recipient, base64.StdEncoding.EncodeToString(c.SigningKey)}, " ")
-}
-
-// ParsePublic reads a public card: the four words that EncodePublic writes, however mail or an editor has broken the line between them. ErrIdentity.
-func ParsePublic(card []byte) (fsm.Custodian, error) {
-	if len(card) > maxCardBytes {
-		return fsm.Custodian{}, fmt.Errorf("%w: a public card has at most %d bytes", ErrIdentity, maxCardBytes)
-	}
-	fields := strings.Fields(strings.TrimPrefix(string(card), "\ufeff"))
-	if len(fields) != 4 || fields[0] != cardVersion {
-		return fsm.Custodian{}, fmt.Errorf("%w: a public card is one line \"%s NAME age1… KEY\"", ErrIdentity, cardVersion)
-	}
-	key, err := base64.StdEncoding.Strict().DecodeString(fields[3])
-	if err != nil {
-		return fsm.Custodian{}, fmt.Errorf("%w: the signing key is not base64", ErrIdentity)
-	}
-	c := fsm.Custodian{Name: fsm.CustodianName(fields[1]), Recipient: fields[2], SigningKey: key}
-	if err := CheckCustodian(c); err != nil {
-		return fsm.Custodian{}, err
-	}
-	// base64 decoding passes over line breaks; one card has one text.
-	if EncodePublic(c) != strings.Join(fields, " ") {
-		return fsm.Custodian{}, fmt.Errorf("%w: the public card has a key that is written otherwise than it is made", ErrIdentity)
-	}
-	return c, nil
-}
-
-// CheckCustodian tells whether a custodian's name and keys are well formed. ErrIdentity.
-func CheckCustodian(c fsm.Custodian) error {
-	if err := CheckName(c.Name); err != nil {
-		return err
-	}
-	// The comparison leaves out upper-case spellings of the same recipient.
-	if r, err := age.ParseX25519Recipient(c.Recipient); err != nil || r.String() != c.Recipient {
-		return fmt.Errorf("%w: the recipient of %s is not an age X25519 recipient (age1…)", ErrIdentity, c.Name)
-	}
-	if len(c.SigningKey) != ed25519.PublicKeySize {
-		return fmt.Errorf("%w: the signing key of %s has %d bytes, not %d", ErrIdentity, c.Name, len(c.SigningKey), ed25519.PublicKeySize)
-	}
-	return nil
 }

@@ -330,7 +330,7 @@ func TestPublicCard(t *testing.T) {
 		"line":      strings.Replace(card, key, key[:8]+"\n"+key[8:], 1),
 		"two lines": card + "\n" + card,
 		"more":      card + " x",
-		"oversized": card + strings.Repeat(" ", 512),
+		"oversized": card + strings.Repeat(" ", 1000),
 	} {
 		if _, err := ceremony.ParsePublic([]byte(bad)); !errors.Is(err, ceremony.ErrIdentity) {
 			t.Errorf("%s: %v", name, err)

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 
@@ -64,7 +65,7 @@ func (i *Identity) rewrite(path string, from, to []byte, change func(*Identity) 
 			return err
 		}
 		defer clear(text)
-		i.pins, i.shares = now.pins, now.shares
+		i.pins, i.shares, i.declared, i.contacts = now.pins, now.shares, now.declared, now.contacts
 		_, err = w.Write(text)
 		return err
 	})
@@ -168,22 +169,25 @@ const maxIdentityBytes = 1 << 20
 
 // identityText is the identity as JSON. Its only instance in memory is short-lived; it is never printed.
 type identityText struct {
-	Version int         `json:"conclave_identity"`
-	Name    string      `json:"name"`
-	Age     string      `json:"age_secret_key"`
-	Seed    []byte      `json:"ed25519_seed"`
-	Pins    []pinText   `json:"pins"`
-	Shares  []shareText `json:"shares"`
+	Version  int             `json:"conclave_identity"`
+	Name     string          `json:"name"`
+	Age      string          `json:"age_secret_key"`
+	Seed     []byte          `json:"ed25519_seed"`
+	Pins     []pinText       `json:"pins"`
+	Shares   []shareText     `json:"shares"`
+	Declared fsm.Declaration `json:"declared,omitzero"`
+	Contacts []Contact       `json:"contacts,omitempty"`
 }
 
 type pinText struct {
-	ClusterID string       `json:"cluster_id"`
-	Roster    string       `json:"roster_sha256"`
-	Version   uint32       `json:"newest_version"`
-	Newest    string       `json:"newest_sha256"`
-	Nodes     []fsm.NodeID `json:"newest_nodes,omitempty"`
-	Agreed    string       `json:"agreed_sha256,omitempty"`
-	AgreedOn  fsm.NodeID   `json:"agreed_node,omitempty"`
+	ClusterID string         `json:"cluster_id"`
+	Roster    string         `json:"roster_sha256"`
+	Version   uint32         `json:"newest_version"`
+	Newest    string         `json:"newest_sha256"`
+	Dealing   fsm.CeremonyID `json:"newest_dealing,omitempty"`
+	Nodes     []fsm.NodeID   `json:"newest_nodes,omitempty"`
+	Agreed    string         `json:"agreed_sha256,omitempty"`
+	AgreedOn  fsm.NodeID     `json:"agreed_node,omitempty"`
 }
 
 type shareText struct {
@@ -199,11 +203,11 @@ type shareText struct {
 func (i *Identity) encode() ([]byte, error) {
 	t := identityText{
 		Version: identityVersion, Name: string(i.name), Age: i.keys.age.String(), Seed: i.keys.sign.Seed(),
-		Pins: []pinText{}, Shares: []shareText{},
+		Pins: []pinText{}, Shares: []shareText{}, Declared: i.declared, Contacts: i.contacts,
 	}
 	defer clear(t.Seed)
 	for _, p := range i.pins {
-		pin := pinText{ClusterID: p.ClusterID, Roster: hex.EncodeToString(p.Roster[:]), Version: p.Version, Newest: hex.EncodeToString(p.Newest[:]), Nodes: p.Nodes, AgreedOn: p.AgreedOn}
+		pin := pinText{ClusterID: p.ClusterID, Roster: hex.EncodeToString(p.Roster[:]), Version: p.Version, Newest: hex.EncodeToString(p.Newest[:]), Dealing: p.Dealing, Nodes: p.Nodes, AgreedOn: p.AgreedOn}
 		if p.Agreed != [32]byte{} {
 			pin.Agreed = hex.EncodeToString(p.Agreed[:])
 		}
@@ -256,8 +260,13 @@ func (t identityText) identity() (*Identity, error) {
 		return nil, fmt.Errorf("%w: the keys of %s cannot be read", ErrIdentity, t.Name)
 	}
 	i := &Identity{name: fsm.CustodianName(t.Name), keys: &identityKeys{age: opener, sign: ed25519.NewKeyFromSeed(t.Seed)}}
-	if err := t.trust(i); err != nil {
+	if err := errors.Join(t.trust(i), i.Declare(t.Declared)); err != nil {
 		return nil, err
+	}
+	for _, c := range t.Contacts {
+		if err := i.Meet(c); err != nil {
+			return nil, err
+		}
 	}
 	return i, nil
 }
@@ -284,7 +293,7 @@ func (t identityText) trust(i *Identity) error {
 			return fmt.Errorf("%w: the newest roster of cluster %s is none", ErrIdentity, p.ClusterID)
 		}
 		pin := &i.pins[i.pinAt(p.ClusterID)]
-		pin.Version, pin.Newest, pin.Nodes, pin.AgreedOn = p.Version, newest, p.Nodes, p.AgreedOn
+		pin.Version, pin.Newest, pin.Dealing, pin.Nodes, pin.AgreedOn = p.Version, newest, p.Dealing, p.Nodes, p.AgreedOn
 		if p.Agreed != "" {
 			if pin.Agreed, err = decodeHash(p.Agreed); err != nil {
 				return err

@@ -24,6 +24,7 @@ type Description struct {
 	ClusterAddr string
 	APIAddr     string
 	Witness     bool
+	Software    string // release of the program
 }
 
 // Describe adds what the node's token says.
@@ -32,9 +33,11 @@ func (d Description) Describe(t hsm.Token) (fsm.Node, error) {
 	if err != nil {
 		return fsm.Node{}, fmt.Errorf("the node's identity key: %w", err)
 	}
+	device := Device(t)
+	device.Software = line(d.Software, maxDeviceText)
 	return fsm.Node{
 		ID: d.ID, Datacenter: d.Datacenter, ClusterAddr: d.ClusterAddr, APIAddr: d.APIAddr, Witness: d.Witness, IdentityKey: identity,
-		ExchangeKey: t.Exchange().PublicKey().Bytes(), Device: Device(t),
+		ExchangeKey: t.Exchange().PublicKey().Bytes(), Device: device,
 	}, nil
 }
 

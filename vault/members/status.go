@@ -52,6 +52,7 @@ type Keeper struct {
 // New makes a keeper and starts nothing.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, device: Device(cfg.Token)}
+	k.device.Software = line(cfg.Version, maxDeviceText)
 	control.Handle(k.plane, kindStatus, func(context.Context, struct{}) (NodeStatus, error) { return k.local(), nil })
 	control.Handle(k.plane, kindGossip, func(context.Context, struct{}) (string, error) { return cfg.GossipAddr, nil })
 	return k

@@ -53,16 +53,16 @@ func (d *dealing) wipe() {
 }
 
 // StartGenesis opens the genesis ceremony with this node as the dealing one. Its HSM commits to its random before any custodian
-// commits.
-func (k *Keeper) StartGenesis(ctx context.Context, c policy.Principal, id fsm.RequestID, threshold uint32, custodians []fsm.Custodian, ttl time.Duration) (fsm.Ceremony, uint64, error) {
+// commits. For exception see fsm.Roster.
+func (k *Keeper) StartGenesis(ctx context.Context, c policy.Principal, id fsm.RequestID, threshold uint32, custodians []fsm.Custodian, ttl time.Duration, exception string) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(fsm.StartGenesis{}), fsm.Resource{})
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}
-	return k.startDealing(ctx, c, id, []any{threshold, custodians, ttl}, func(d opening) fsm.Command {
+	return k.startDealing(ctx, c, id, []any{threshold, custodians, ttl, exception}, func(d opening) fsm.Command {
 		return fsm.StartGenesis{
 			ID: d.id, Nonce: d.nonce, Dealer: k.plane.Node, DealerBoot: k.plane.Boot, DealerCommitment: d.commitment, TTL: cmp.Or(ttl, DefaultCeremony),
-			Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: fsm.Eligible(s)},
+			Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: fsm.Eligible(s), Exception: exception},
 		}
 	})
 }

@@ -25,7 +25,7 @@ func (c *Cluster) Genesis() {
 		c.must(err)
 		c.Custodians, cards = append(c.Custodians, who), append(cards, who.Public())
 	}
-	open, _, err := v.Seal.StartGenesis(ctx, c.Admin, Request(), Threshold, cards, 0)
+	open, _, err := v.Seal.StartGenesis(ctx, c.Admin, Request(), Threshold, cards, 0, "")
 	c.must(err)
 	entropy := make([][ceremony.EntropySize]byte, len(c.Custodians))
 	for i, who := range c.Custodians {

@@ -77,7 +77,7 @@ func (c *Cluster) newNode(id fsm.NodeID) *Node {
 const clusterAddr = "127.0.0.1:1"
 
 func (n *Node) description() members.Description {
-	return members.Description{ID: n.ID, Datacenter: "dc1", ClusterAddr: clusterAddr, APIAddr: n.Listener.Addr().String()}
+	return members.Description{ID: n.ID, Datacenter: "dc1", ClusterAddr: clusterAddr, APIAddr: n.Listener.Addr().String(), Software: "test"}
 }
 
 // run starts the node; passing is the authority of the one that founded the cluster.

@@ -19,11 +19,16 @@ func each[A, B any](list []A, convert func(A) B) []B {
 }
 
 func custodianOf(c *vaultpb.Custodian) fsm.Custodian {
-	return fsm.Custodian{Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey()}
+	return fsm.Custodian{
+		Name: fsm.CustodianName(c.GetName()), Recipient: c.GetRecipient(), SigningKey: c.GetSigningKey(),
+		Declared: fsm.Declaration{Person: c.GetPerson(), Organisation: c.GetOrganisation(), Superior: c.GetSuperior()},
+	}
 }
 
 func custodianMessage(c fsm.Custodian) *vaultpb.Custodian {
-	return &vaultpb.Custodian{Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey}
+	return &vaultpb.Custodian{
+		Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey, Person: c.Declared.Person, Organisation: c.Declared.Organisation, Superior: c.Declared.Superior,
+	}
 }
 
 func nodeOf(n *vaultpb.RosterNode) fsm.RosterNode {
@@ -53,7 +58,7 @@ func hashOf(b []byte) (hash [32]byte) {
 
 func rosterOf(r *vaultpb.Roster) fsm.Roster {
 	return fsm.Roster{
-		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(),
+		Dealing: fsm.CeremonyID(r.GetDealing()), Generation: r.GetGeneration(), Restart: r.GetRestartWithin().AsDuration(), Exception: r.GetException(),
 		Version: r.GetVersion(), ClusterID: r.GetClusterId(), Threshold: r.GetThreshold(), Previous: hashOf(r.GetPrevious()),
 		Custodians: each(r.GetCustodians(), custodianOf), Nodes: each(r.GetNodes(), nodeOf), Signatures: each(r.GetSignatures(), signatureOf),
 	}
@@ -62,7 +67,7 @@ func rosterOf(r *vaultpb.Roster) fsm.Roster {
 // rosterMessage is of a roster that nobody has signed yet.
 func rosterMessage(r fsm.Roster) *vaultpb.Roster {
 	return &vaultpb.Roster{
-		Dealing: string(r.Dealing), Generation: r.Generation, RestartWithin: durationpb.New(r.Restart),
+		Dealing: string(r.Dealing), Generation: r.Generation, Exception: r.Exception, RestartWithin: durationpb.New(r.Restart),
 		Version: r.Version, ClusterId: r.ClusterID, Threshold: r.Threshold, Previous: r.Previous[:], Custodians: each(r.Custodians, custodianMessage),
 		Nodes: each(r.Nodes, func(n fsm.RosterNode) *vaultpb.RosterNode {
 			return &vaultpb.RosterNode{Id: string(n.ID), ExchangeKey: n.ExchangeKey, IdentityKey: n.IdentityKey}

@@ -46,7 +46,7 @@ type sitting struct {
 // convene opens a genesis that a node deals. A life of 0 is the default.
 func (w *world) convene(dealer *process, life time.Duration) *sitting {
 	w.t.Helper()
-	c, _, err := dealer.vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, w.appoint(), life)
+	c, _, err := dealer.vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, w.appoint(), life, "")
 	w.must(err)
 	return &sitting{w: w, id: c.ID, entropy: map[fsm.CustodianName][ceremony.EntropySize]byte{}}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -80,7 +81,7 @@ func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life 
 func describe(cfg config.Config) members.Description {
 	return members.Description{
 		ID: fsm.NodeID(cfg.Node), Datacenter: cfg.Datacenter, ClusterAddr: cfg.Cluster.Advertise, APIAddr: cfg.API.Advertise,
-		Witness: cfg.Witness,
+		Witness: cfg.Witness, Software: cli.Version(),
 	}
 }
 

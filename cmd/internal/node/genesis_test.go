@@ -53,7 +53,7 @@ func TestAMissingRevealEndsWithTheCeremonysTime(t *testing.T) {
 		}
 		w.must(s.reveal(first, w.custodians[0]))
 		var refused *control.Refused
-		if _, _, err := first.vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, w.appoint(), 0); !errors.As(err, &refused) || refused.Code != fsm.CodeConflict {
+		if _, _, err := first.vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, w.appoint(), 0, ""); !errors.As(err, &refused) || refused.Code != fsm.CodeConflict {
 			t.Errorf("another start while it is open: %v", err)
 		}
 		time.Sleep(2 * time.Minute) // of the bubble's clock
@@ -91,7 +91,7 @@ func TestOneOfTwoGenesesWins(t *testing.T) {
 		starts := make(chan start, 2)
 		for _, id := range []fsm.NodeID{"n2", "n3"} {
 			go func() {
-				c, _, err := w.node(id).vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, cards, 0)
+				c, _, err := w.node(id).vault.Seal.StartGenesis(w.ctx(), w.admin, request(), threshold, cards, 0, "")
 				starts <- start{c, err}
 			}()
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -197,7 +198,7 @@ func (w *world) startOn(id fsm.NodeID, host *clustertest.Host) *process {
 
 // launch is the node's Run, up to where it serves.
 func (w *world) launch(id fsm.NodeID, host *clustertest.Host) (_ *process, err error) {
-	n := &node{cfg: w.config(id), version: "test", log: logger().With("node", string(id)), fatal: make(chan error, 1)}
+	n := &node{cfg: w.config(id), version: cli.Version(), log: logger().With("node", string(id)), fatal: make(chan error, 1)}
 	p := &process{node: n, id: id, host: host, ended: make(chan struct{}), slots: make(chan struct{}, 32)}
 	defer func() {
 		if err != nil && n.cluster != nil {
