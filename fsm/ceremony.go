@@ -150,6 +150,7 @@ func (x *execution) abortCeremonies(purpose Purpose, match func(Ceremony) bool, 
 
 func (c Ceremony) abort(x *execution, reason string) {
 	c.Reason = reason
+	c.undo(x)
 	c.note(x, "", abortCeremony, "purpose="+string(c.Purpose), PhaseAborted)
 }
 

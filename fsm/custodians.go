@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
+	"crypto/ed25519"
 	"fmt"
 	"slices"
 	"strings"
@@ -92,6 +94,8 @@ func (c StartChange) check(x *execution, next Roster) error {
 		return invalid("with a threshold of 1 one custodian could open everything alone: it is at least 2")
 	case len(x.state.rosters) >= MaxRosters:
 		return refuse(CodeLimit, "the chain has %d rosters, which is its limit", MaxRosters)
+	case !c.NewMaster && len(x.state.master.Undone) >= MaxCeremonies:
+		return refuse(CodeLimit, "%d changes were aborted after shares of this master had been dealt: make a new one with conclave ceremony rotate-master", MaxCeremonies)
 	case c.NewMaster && r.Step(x.state).Wraps(): // else there could be three generations
 		return refuse(CodeConflict, "%d versions of keys are still wrapped under master generation %d: that rotation must end first; see conclave status", r.Left(x.state), r.From)
 	}
@@ -154,15 +158,45 @@ func (c RecordConsent) apply(x *execution) error {
 // continues checks a deal against the master in force: other custodians get shares of the same secret, and a new master opens the one before it.
 func (d Deal) continues(m *Master, p Purpose) error {
 	if p == PurposeRotation {
-		return validSize("the former master", d.Former, 1, maxShare)
+		return cmp.Or(validSize("the former master", d.Former, 1, maxShare), validSize("the key that signs rewrappings", d.Rewrapper, ed25519.PublicKeySize, ed25519.PublicKeySize))
 	}
-	if len(d.Former) > 0 {
+	if len(d.Former)+len(d.Rewrapper) > 0 {
 		return invalid("only a new master comes with a former one")
 	}
 	if p == PurposeCustodians && !(bytes.Equal(d.Commitments[0], m.Commitments[0]) && bytes.Equal(d.Backup, m.Backup) && slices.EqualFunc(d.Check, m.Check, bytes.Equal)) {
 		return invalid("the shares are not of the master in force")
 	}
 	return nil
+}
+
+// undo takes the shares of an aborted change out of the state, and remembers who may have fetched them.
+func (c *Ceremony) undo(x *execution) {
+	if c.Deal == nil || !c.Purpose.Changes() {
+		return
+	}
+	deal, m := *c.Deal, *x.state.master
+	deal.Shares, deal.Former = nil, nil
+	m.Undone = append(slices.Clip(m.Undone), Undone{Ceremony: c.ID, Threshold: c.Roster.Threshold, Custodians: c.Roster.Custodians})
+	c.Deal, x.state.master = &deal, &m
+}
+
+// Exposure says who can open the master without as many custodians in force as the threshold, because of a change that was aborted; empty: nobody.
+func (cs Ceremonies) Exposure() string {
+	roster, _ := cs.state.Roster()
+	m, _ := cs.state.Master()
+	for _, u := range m.Undone {
+		var names []CustodianName
+		outsiders := uint32(0)
+		for _, who := range u.Custodians {
+			if names = append(names, who.Name); !slices.ContainsFunc(roster.Custodians, who.Equal) {
+				outsiders++
+			}
+		}
+		if u.Threshold < roster.Threshold+outsiders {
+			return fmt.Sprintf("ceremony %s was aborted after it had dealt shares: any %d of %s can open the master with them", u.Ceremony, u.Threshold, joined(names))
+		}
+	}
+	return ""
 }
 
 // sameShares reports that two rosters differ in nothing that would take new shares.

@@ -140,6 +140,7 @@ type Deal struct {
 	Transcript  [32]byte      `cbor:"5,keyasint,omitzero"`  // hash that every custodian recomputes
 	Backup      []byte        `cbor:"6,keyasint,omitempty"` // public half of the backup key, an uncompressed P-384 point
 	Former      []byte        `cbor:"7,keyasint,omitempty"` // of a new master, until it is in force: see Rotation
+	Rewrapper   []byte        `cbor:"8,keyasint,omitempty"` // of a new master: see Rotation
 }
 
 // SealedShare is a share encrypted to its custodian's age recipient.
@@ -169,9 +170,17 @@ type Master struct {
 	Check       [][]byte   `cbor:"4,keyasint,omitempty"`
 	Since       Time       `cbor:"5,keyasint,omitempty"`
 	Ceremony    CeremonyID `cbor:"6,keyasint,omitempty"`
-	Backup      []byte     `cbor:"7,keyasint,omitempty"` // what backups are encrypted to; only a threshold of custodians has the other half
-	Rotation    *Rotation  `cbor:"8,keyasint,omitempty"` // nil: it is the first
-	Drills      []Drill    `cbor:"9,keyasint,omitempty"` // since the shares were dealt
+	Backup      []byte     `cbor:"7,keyasint,omitempty"`  // what backups are encrypted to; only a threshold of custodians has the other half
+	Rotation    *Rotation  `cbor:"8,keyasint,omitempty"`  // nil: it is the first
+	Drills      []Drill    `cbor:"9,keyasint,omitempty"`  // since the shares were dealt
+	Undone      []Undone   `cbor:"10,keyasint,omitempty"` // since it was made; at most MaxCeremonies
+}
+
+// Undone is a change that was aborted after its shares had been dealt. Those shares open the master all the same.
+type Undone struct {
+	Ceremony   CeremonyID  `cbor:"1,keyasint,omitempty"`
+	Threshold  uint32      `cbor:"2,keyasint,omitempty"`
+	Custodians []Custodian `cbor:"3,keyasint,omitempty"`
 }
 
 // Setting is what the minutes of a ceremony need and the state would forget: how things were when it began.

@@ -12,13 +12,15 @@ type Rotation struct {
 	Former   []byte   `cbor:"2,keyasint,omitempty"`
 	Check    [][]byte `cbor:"3,keyasint,omitempty"` // its check values
 	Versions uint64   `cbor:"4,keyasint,omitempty"` // how many were wrapped under it
-	// Begun is the index of the first rewrapping: from then on the former generation alone serves nobody. Last is that of the latest one, or of the activation.
+	// Begun is the index of the first rewrapping: from then on the former generation alone serves nobody. Last is that of the latest one, or of new shares.
 	Begun uint64 `cbor:"5,keyasint,omitempty"`
 	Last  uint64 `cbor:"6,keyasint,omitempty"`
 	By    NodeID `cbor:"7,keyasint,omitempty"` // who rewrapped last
 	// Retired is the index of the order to erase the former generation, and Destruction how far that has come.
 	Retired     uint64      `cbor:"8,keyasint,omitempty"`
 	Destruction Destruction `cbor:"9,keyasint,omitzero"`
+	// Rewrapper is an Ed25519 public key that follows from the master in force. It signs every rewrapping: a node's disk and PIN are not enough to replace a key.
+	Rewrapper []byte `cbor:"10,keyasint,omitempty"`
 }
 
 // Rotation is the latest one; nil if the master was never rotated. It must not be modified.
@@ -113,9 +115,16 @@ func (c Ceremony) putInForce(x *execution) {
 	action := Action("master.activate")
 	switch c.Purpose {
 	case PurposeCustodians:
-		action = "master.reshare"
+		action, m.Undone = "master.reshare", before.Undone
+		if r := m.Rotation; r != nil && r.Retired == 0 { // the backup that retires the former master must open with these shares
+			next := *r
+			next.Last, m.Rotation = x.index, &next
+		}
 	case PurposeRotation:
-		m.Rotation = &Rotation{From: before.Generation, Former: deal.Former, Check: before.Check, Versions: uint64(x.state.wrapped[before.Generation%2]), Last: x.index}
+		m.Rotation = &Rotation{From: before.Generation, Former: deal.Former, Rewrapper: deal.Rewrapper, Check: before.Check, Versions: uint64(x.state.wrapped[before.Generation%2]), Last: x.index}
+		if r := before.Rotation; r.Step(x.state) != StepDone { // the end of this rotation is the end of that one
+			m.Rotation.Destruction.Except = r.Destruction.Except
+		}
 	}
 	c.note(x, "", endCeremony, "", PhaseDone)
 	c.Roster.activate(x)
@@ -148,6 +157,16 @@ type RewrapKeys struct {
 	Node       NodeID      `cbor:"1,keyasint,omitempty"`
 	Generation uint32      `cbor:"2,keyasint,omitempty"`
 	Versions   []Rewrapped `cbor:"3,keyasint,omitempty"` // at most MaxRewrapped
+	Signature  []byte      `cbor:"4,keyasint,omitempty"` // over Message, by Rotation.Rewrapper
+}
+
+// Message is what is signed of it.
+func (c RewrapKeys) Message() []byte {
+	m := domain("rewrap").text(string(c.Node))
+	for _, w := range c.Versions {
+		m = m.text(string(w.Key)).text(fmt.Sprint(w.Version)).bytes(w.Blob).bytes(w.MAC)
+	}
+	return m
 }
 
 // Rewrapped is one of them.
@@ -208,6 +227,9 @@ func (c RewrapKeys) check(x *execution) error {
 			return err
 		}
 	}
+	if !verified(Custodian{SigningKey: x.state.Rotation().Rewrapper}, c.Message(), c.Signature) {
+		return refuse(CodeDenied, "the rewrapping is not signed with master generation %d", c.Generation)
+	}
 	return nil
 }
 
@@ -228,7 +250,7 @@ func (c RetireMaster) apply(x *execution) error {
 	case r.Step(x.state).Wraps():
 		return refuse(CodeConflict, "%d versions of keys are still wrapped under master generation %d; conclave status says what they wait for", r.Left(x.state), r.From)
 	case c.Backup == [32]byte{} || c.Index < r.Last || c.Index >= x.index:
-		return refuse(CodeConflict, "the backup is of index %d, and the last key was rewrapped at index %d: save a new one", c.Index, r.Last)
+		return refuse(CodeConflict, "the backup is of index %d, and keys were rewrapped or shares dealt until index %d: save a new one", c.Index, r.Last)
 	}
 	next := *r
 	next.Former, next.Retired, next.Destruction.BegunAt = nil, x.index, x.state.now

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +38,7 @@ func (s *stage) toDeal(start fsm.StartChange) fsm.PublishDeal {
 	}
 	d := deal(open.Roster)
 	if d.Generation = open.Roster.Generation; start.NewMaster {
-		d.Former = []byte("former")
+		d.Former, d.Rewrapper = []byte("former"), custodians("master")[0].SigningKey
 		for _, who := range start.Custodians {
 			s.by(custodian(string(who.Name)), fsm.CodeOK, commitment(open, string(who.Name), "entropy"))
 		}
@@ -79,6 +80,7 @@ func rewrap(n fsm.NodeID, generation uint32, names ...string) fsm.RewrapKeys {
 	for _, name := range names {
 		c.Versions = append(c.Versions, fsm.Rewrapped{Key: fsm.KeyID(uuid(name)), Version: 1, Blob: []byte("new blob of " + name), MAC: digest("new")})
 	}
+	c.Signature = sign("master", c.Message())
 	return c
 }
 
@@ -370,4 +372,54 @@ func TestWhoReportsAboutTheMaster(t *testing.T) {
 	if len(s.m.State().Ceremonies().Dealing("n1")) != 1 || s.m.State().Ceremonies().Dealing("n2") != nil {
 		t.Error("who deals")
 	}
+}
+
+func TestARewrappingTakesTheNewMaster(t *testing.T) {
+	s := openCluster(t)
+	s.must(newKey("k", 1))
+	s.redeal(s.change(true, 2, "ada", "bo", "cy"))
+	s.must(s.opens("n3", 2, true)) // says who has the node's disk and PIN
+	junk := rewrap("n3", 2, "k")
+	junk.Versions[0].Blob = []byte{1}
+	s.expect(fsm.CodeDenied, junk)
+	s.at(fsm.StepUnseal, 1)
+}
+
+func TestSharesOfAnAbortedChangeAreNotForgotten(t *testing.T) {
+	for _, newMaster := range []bool{false, true} {
+		s := openCluster(t)
+		aborted := func(names ...string) string {
+			start := s.change(newMaster, 2, names...)
+			s.must(s.toDeal(start))
+			s.by(custodian("ada"), fsm.CodeOK, fsm.AbortCeremony{Ceremony: start.ID, Reason: "no"})
+			if d := s.ceremony(start.ID).Deal; len(d.Shares)+len(d.Former) > 0 {
+				t.Error("the state still has the shares")
+			}
+			return s.m.State().Ceremonies().Exposure()
+		}
+		if said := aborted("ada", "bo"); said != "" {
+			t.Errorf("two custodians in force are needed as before: %s", said)
+		}
+		aborted("ada", "di")
+		s.redeal(s.change(false, 2, "ada", "bo"))
+		if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "any 2 of ada") {
+			t.Errorf("ada and di have the master: %q", said)
+		}
+		s.redeal(s.change(true, 2, "ada", "bo"))
+		if said := s.m.State().Ceremonies().Exposure(); said != "" {
+			t.Errorf("after a new master: %s", said)
+		}
+	}
+}
+
+func TestTheBackupThatRetiresAMasterOpensWithTheSharesInForce(t *testing.T) {
+	s := openCluster(t)
+	s.redeal(s.change(true, 2, "ada", "bo", "cy"))
+	s.must(s.opens("n1", 2, true))
+	s.must(rewrap("n1", 2))
+	retire := fsm.RetireMaster{Generation: 1, Backup: [32]byte{1}, Index: s.index}
+	s.redeal(s.change(false, 2, "ada", "bo"))
+	s.expect(fsm.CodeConflict, retire)
+	retire.Index = s.index
+	s.must(retire)
 }

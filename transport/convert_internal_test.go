@@ -95,7 +95,7 @@ func conversions() map[string]conversion {
 		"head":        {head, func() proto.Message { return headToPB(*head) }, nil, nil},
 		"roster":      {roster, func() proto.Message { return rosterToPB(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
 		"step":        {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
-		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it"}},
+		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it", "Rewrapper": "only nodes need it"}},
 		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
 		"answer":      {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
 		"budget":      {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},

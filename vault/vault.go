@@ -53,9 +53,10 @@ type Config struct {
 	Passing Passing
 	// Disk is that of the node's data directory; nil: nobody looks at it.
 	Disk *space.Disk
-	// Seal and RestartFile: see seal.Config.
+	// Seal, RestartFile and SealBoot: see seal.Config.
 	Seal        seal.Mode
 	RestartFile string
+	SealBoot    seal.Boot
 	// Backups says how this node's own backups are; nil: it makes none.
 	Backups func() *members.BackupStatus
 	// Forwarded: see guard.Config. SyslogTrouble says which receivers are behind. Both are nil on a node without receivers.
@@ -134,7 +135,7 @@ func New(cfg Config) (*Vault, error) {
 	v.budgets.guard, v.Crypto.guard = g, g
 	cfg.Replica.OnPublish(g.Unfence)
 	v.Seal = seal.New(seal.Config{
-		Control: v.Control, Token: cfg.Token, Guard: g, Mode: cfg.Seal, RestartFile: cfg.RestartFile, Sealed: v.budgets.giveBack,
+		Control: v.Control, Token: cfg.Token, Guard: g, Mode: cfg.Seal, RestartFile: cfg.RestartFile, Boot: cfg.SealBoot, Sealed: v.budgets.giveBack,
 		Erase: func(context.Context, uint64) (fsm.Erasure, error) { return fsm.ErasureState, nil },
 	})
 	v.Members = members.New(members.Config{

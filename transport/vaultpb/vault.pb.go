@@ -5410,6 +5410,7 @@ type StatusReply struct {
 	UnsealedDatacenter  string                 `protobuf:"bytes,30,opt,name=unsealed_datacenter,json=unsealedDatacenter,proto3" json:"unsealed_datacenter,omitempty"`    // where all unsealed nodes are: if it is lost, no key can be used; empty: they are in several, or there are none
 	Rotation            *Rotation              `protobuf:"bytes,31,opt,name=rotation,proto3" json:"rotation,omitempty"`                                                  // the latest of the master; absent: there was none
 	DrillsOverdue       []*CustodianDrill      `protobuf:"bytes,32,rep,name=drills_overdue,json=drillsOverdue,proto3" json:"drills_overdue,omitempty"`                   // for administrators, auditors and custodians
+	MasterExposure      string                 `protobuf:"bytes,33,opt,name=master_exposure,json=masterExposure,proto3" json:"master_exposure,omitempty"`                // for the same: who can open the master with shares of an aborted ceremony; empty: nobody
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -5603,6 +5604,13 @@ func (x *StatusReply) GetDrillsOverdue() []*CustodianDrill {
 		return x.DrillsOverdue
 	}
 	return nil
+}
+
+func (x *StatusReply) GetMasterExposure() string {
+	if x != nil {
+		return x.MasterExposure
+	}
+	return ""
 }
 
 type NodeStatus struct {
@@ -17245,7 +17253,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"shared_key\x18\x04 \x01(\fR\tsharedKey\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\"\x0f\n" +
-	"\rStatusRequest\"\xff\x06\n" +
+	"\rStatusRequest\"\xa8\a\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +
@@ -17274,7 +17282,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x12needed_datacenters\x18\x1d \x03(\tR\x11neededDatacenters\x12/\n" +
 	"\x13unsealed_datacenter\x18\x1e \x01(\tR\x12unsealedDatacenter\x127\n" +
 	"\brotation\x18\x1f \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x12H\n" +
-	"\x0edrills_overdue\x18  \x03(\v2!.conclave.vault.v1.CustodianDrillR\rdrillsOverdue\"\xac\a\n" +
+	"\x0edrills_overdue\x18  \x03(\v2!.conclave.vault.v1.CustodianDrillR\rdrillsOverdue\x12'\n" +
+	"\x0fmaster_exposure\x18! \x01(\tR\x0emasterExposure\"\xac\a\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

@@ -4,6 +4,7 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/ecdh"
+	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
@@ -41,16 +42,34 @@ func gcm(key []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// formerKey follows from the derived keys and not from the secret, so that a node that has restarted without custodians can go on rewrapping.
-func formerKey(m *hsm.Master) (cipher.AEAD, error) {
+// derived is a key that follows from a master's three and not from the secret, so that a node that has restarted without custodians can go on rewrapping.
+func derived(m *hsm.Master, use string) ([]byte, error) {
 	keys := keysOf(m)
 	defer clear(keys)
-	key, err := hkdf.Key(sha256.New, keys, nil, string(newFrame("conclave/v1/ceremony/former").text(m.ClusterID).number(int(m.Generation))), keySize)
+	key, err := hkdf.Key(sha256.New, keys, nil, string(newFrame("conclave/v1/ceremony/"+use).text(m.ClusterID).number(int(m.Generation))), keySize)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSeal, err)
 	}
+	return key, nil
+}
+
+func formerKey(m *hsm.Master) (cipher.AEAD, error) {
+	key, err := derived(m, "former")
+	if err != nil {
+		return nil, err
+	}
 	defer clear(key)
 	return gcm(key)
+}
+
+// Rewrapper is the key that signs what was rewrapped under a master (fsm.Rotation.Rewrapper). It opens nothing. ErrSeal.
+func Rewrapper(m *hsm.Master) (ed25519.PrivateKey, error) {
+	seed, err := derived(m, "rewrapper")
+	if err != nil {
+		return nil, err
+	}
+	defer clear(seed)
+	return ed25519.NewKeyFromSeed(seed), nil
 }
 
 // SealFormer encrypts a master under the next generation (fsm.Rotation.Former). ErrSeal.

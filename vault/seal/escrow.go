@@ -35,6 +35,7 @@ type kept struct {
 // heartbeat says that the process of a restart key lives.
 type heartbeat struct {
 	Key    fsm.RestartKey `cbor:"key"`
+	Boot   Boot           `cbor:"boot"`             // of Key.Boot
 	Seen   uint64         `cbor:"seen"`             // index of its state
 	Last   bool           `cbor:"last,omitempty"`   // it ends now
 	Sealed []byte         `cbor:"sealed,omitempty"` // the key, for a node that has said that it lacks it
@@ -44,7 +45,7 @@ type heartbeat struct {
 type (
 	askedBack struct {
 		Made uint64 `cbor:"made"`
-		Boot string `cbor:"boot"`
+		Boot Boot   `cbor:"boot"`
 	}
 	returned struct {
 		Sealed []byte `cbor:"sealed,omitempty"`
@@ -82,6 +83,10 @@ func (e *escrow) wipe(match func(*kept) bool) {
 
 // hear takes a heartbeat, and reports whether this node wants the key.
 func (e *escrow) hear(ctx context.Context, from fsm.NodeID, said heartbeat) (wants bool, err error) {
+	if said.Boot.ID() != said.Key.Boot {
+		e.k.log.Error("a second process speaks in the name of another: somebody has a copy of the node's disk and its PIN; see conclave help machine-stolen", "peer", from)
+		return false, fmt.Errorf("%w: the heartbeat is not of process %q", control.ErrInvalid, said.Key.Boot)
+	}
 	e.mu.Lock()
 	h := e.keys[from]
 	known := h != nil && h.id == said.Key
@@ -135,7 +140,7 @@ func (e *escrow) giveBack(ctx context.Context, to fsm.NodeID, asked askedBack) (
 		return returned{Why: "its former process is still heard. After a crash that takes 3 seconds; if it lasts, that process still runs, or this one is a copy"}, nil
 	}
 	var refused *control.Refused
-	if err := e.k.plane.Tell(ctx, fsm.ReturnRestartKey{Key: id, To: asked.Boot, By: e.k.plane.Node}); errors.As(err, &refused) {
+	if err := e.k.plane.Tell(ctx, fsm.ReturnRestartKey{Key: id, To: asked.Boot.ID(), By: e.k.plane.Node}); errors.As(err, &refused) {
 		return returned{Why: refused.Message, Never: true}, nil
 	} else if err != nil {
 		return returned{}, err

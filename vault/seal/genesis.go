@@ -3,6 +3,7 @@ package seal
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -320,6 +321,11 @@ func (k *dealer) deal(s *fsm.State, c fsm.Ceremony, d *dealing) (deal fsm.Deal, 
 		if deal.Former, err = k.sealFormer(m, d, master); err != nil {
 			return deal, err
 		}
+		signer, err := ceremony.Rewrapper(master)
+		if err != nil {
+			return deal, err
+		}
+		deal.Rewrapper = signer.Public().(ed25519.PublicKey)
 	}
 	shares, commitments, err := ceremony.Deal(secret, int(c.Roster.Threshold), len(c.Roster.Custodians))
 	if err != nil {

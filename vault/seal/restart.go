@@ -232,7 +232,7 @@ func (r *restarts) fetch(ctx context.Context, s *fsm.State, file ceremony.Restar
 	hope, why := false, ""
 	for _, n := range keepers(s, r.k.plane.Node) {
 		asking, cancel := context.WithTimeout(ctx, control.AskTimeout+beatEvery)
-		answer, err := control.Ask[returned](asking, r.k.plane, n.ID, kindReturn, askedBack{Made: file.Made, Boot: r.k.plane.Boot})
+		answer, err := control.Ask[returned](asking, r.k.plane, n.ID, kindReturn, askedBack{Made: file.Made, Boot: r.k.cfg.Boot})
 		cancel()
 		var key ceremony.RestartKey
 		if err == nil && len(answer.Sealed) > 0 {
@@ -303,7 +303,7 @@ func (r *restarts) beat(ctx context.Context, last bool) {
 	if key == nil {
 		return
 	}
-	said := heartbeat{Key: fsm.RestartKey{Node: r.k.plane.Node, Boot: r.k.plane.Boot, Made: file.Made}, Seen: s.Applied(), Last: last}
+	said := heartbeat{Key: fsm.RestartKey{Node: r.k.plane.Node, Boot: r.k.plane.Boot, Made: file.Made}, Boot: r.k.cfg.Boot, Seen: s.Applied(), Last: last}
 	if said.Key.Void(s) != nil {
 		return
 	}

@@ -2,6 +2,7 @@ package seal
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,8 +32,9 @@ const (
 
 // rotation is this node's part in rotating the master. Every node that has the new generation can do all of it, and the state says what is left.
 type rotation struct {
-	k    *Keeper
-	open atomic.Bool // the token has the former generation, to rewrap from
+	k      *Keeper
+	open   atomic.Bool                        // the token has the former generation, to rewrap from
+	signer atomic.Pointer[ed25519.PrivateKey] // of the master that was installed last
 
 	// last is the progress that was seen last, and since when; they are React's alone.
 	last  uint64
@@ -52,6 +54,11 @@ func (r *rotation) install(ctx context.Context, s *fsm.State, master *hsm.Master
 		return 0, err
 	}
 	defer former.Wipe()
+	signer, err := ceremony.Rewrapper(master)
+	if err != nil {
+		return 0, err
+	}
+	r.signer.Store(&signer)
 	r.open.Store(false)
 	r.trouble.Store(nil)
 	err = r.k.cfg.Guard.ReplaceMaster(master.Generation-1, func() (hsm.Rewrapping, error) {
@@ -252,6 +259,9 @@ func (p *pass) commit(ctx context.Context) error {
 				p.skip(p.batch[i], fmt.Errorf("what this node's HSM made of it does not open in that of node %s", n))
 			}
 		}
+		if err != nil {
+			p.k.log.Warn("rewrapped keys are no longer tried on a node; after the rotation use a key of each kind there, before you retire the former master", "peer", n, "err", err)
+		}
 		return err != nil
 	})
 	cmd := fsm.RewrapKeys{Node: p.k.plane.Node, Generation: p.generation}
@@ -264,6 +274,7 @@ func (p *pass) commit(ctx context.Context) error {
 	if s := p.k.plane.State(); len(cmd.Versions) == 0 && (s.Rotation().Begun != 0 || s.Rotation().Left(s) > 0) { // a catalog without keys needs an entry, too
 		return nil
 	}
+	cmd.Signature = ed25519.Sign(*p.signer.Load(), cmd.Message())
 	return p.k.plane.Tell(ctx, cmd)
 }
 

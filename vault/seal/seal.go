@@ -35,6 +35,7 @@ type Config struct {
 	// Mode is Ceremony if empty. RestartFile is where Peers keeps the master; in the other modes it may be empty.
 	Mode        Mode
 	RestartFile string
+	Boot        Boot // its ID is Control.Boot; needed for Peers only
 	// Erase returns when nothing on this node's disk opens a state from before an index.
 	Erase func(ctx context.Context, through uint64) (fsm.Erasure, error)
 	// Sealed is called in the background when this node obeys a seal order.

@@ -119,6 +119,9 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 	if later := who.Later(r.Roster().ClusterID, r.Known()); later != nil && !r.Rehearsal {
 		say.sayf("Beware: the cluster has had other machines since. The request knows version %d of the roster, and you have seen version %d, with the nodes %s. These must be off for good too, even where a name is the same.",
 			len(r.Known()), later.Version, strings.Join(texts(later.Nodes), ", "))
+		if later.Dealing != r.Roster().Dealing {
+			say.sayf("Beware: new shares were dealt since. This brings back the old ones, of %s, and their master. Afterwards repeat at once what was done: conclave ceremony change-custodians, or rotate-master.", custodianNames(r.Roster()))
+		}
 		stood := slices.ContainsFunc(r.Known(), func(known fsm.Roster) bool {
 			return slices.ContainsFunc(known.Nodes, func(n fsm.RosterNode) bool { return n.ID == node })
 		})

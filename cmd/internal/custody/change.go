@@ -176,7 +176,7 @@ func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
 			open = append(open, shown)
 		}
 	}
-	recent := f.o.Now().Sub(ended.GetEndedAt().AsTime()) < sameDay || f.change.NewMaster && f.before.master.GetRotation().GetStep() != string(fsm.StepDone)
+	recent := f.o.Now().Sub(ended.GetEndedAt().AsTime()) < sameDay || f.change.NewMaster && fsm.Step(f.before.master.GetRotation().GetStep()).Wraps()
 	switch {
 	case len(open) == 1 || len(open) > 1 && f.change.Reason != "":
 		return open[0], nil
@@ -184,6 +184,9 @@ func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
 		began := each(open, func(c *vaultpb.Ceremony) string { return c.GetId() + " by " + fsm.Actor(c.GetStartedBy()).Name() })
 		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, ", "))
 	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing):
+		if f.change.Reason != "" {
+			f.say.sayf("this was done at %s, and is not done again; for another ceremony give another reason", stamp(ended.GetEndedAt()))
+		}
 		return ended, nil
 	case f.change.Reason != "" && f.o.Ceremony == "":
 		return f.start(ctx)

@@ -16,7 +16,7 @@ const changeHelp = `
 
 One custodian begins, with --reason and what is to change. The others give --identity alone: as many of the present custodians as the threshold, and everybody who is to get a share. Each is shown the change and its fingerprint first; in scripts, give that with --roster.
 
-Nothing changes until the last new share is stored. If you are interrupted, run the same command again. See: conclave help `
+The old shares stay in force until the last new one is stored. If you are interrupted, run the same command again. See: conclave help `
 
 func changeCustodiansCommand(env Env) *cobra.Command {
 	return changeCommand(env, Change{}, &cobra.Command{
@@ -90,7 +90,7 @@ func (d Changed) text(holders []*Holder) string {
 	case c.Phase != fsm.PhaseDone && len(files) == 0:
 		return fmt.Sprintf("Your part is done. The others go on until %s with:\n\n  conclave ceremony %s --identity FILE\n\nKeep your identity file until they tell you that they have ended.\n", c.ExpiresAt, c.Purpose)
 	case c.Phase != fsm.PhaseDone:
-		return fmt.Sprintf("Nothing has changed yet. The ceremony waits until %s for %s:\n\n  conclave ceremony %s --identity FILE\n\nAfter them, run it again yourself.\n", c.ExpiresAt, d.Waiting, c.Purpose)
+		return fmt.Sprintf("The old shares are still in force. The ceremony waits until %s for %s:\n\n  conclave ceremony %s --identity FILE\n\nAfter them, run it again yourself.\n", c.ExpiresAt, d.Waiting, c.Purpose)
 	case len(files) == 0:
 		return fmt.Sprintf("The custodians are %s now, and this identity is none of them.\n", custodianNames(c.Roster))
 	}

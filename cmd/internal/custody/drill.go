@@ -97,13 +97,23 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 	if step := fsm.Step(s.master.GetRotation().GetStep()); step.Wraps() || step == fsm.StepBackup {
 		return 0, fmt.Errorf("%w: the former master is not retired yet, so the old shares may open the only good backup; see conclave status", ErrCeremony)
 	}
+	held, err := persist(ctx, t, api.ListCeremonies, &vaultpb.ListCeremoniesRequest{})
+	if err != nil {
+		return 0, fmt.Errorf("reading the ceremonies: %w", err)
+	}
+	var undone []fsm.CeremonyID
+	for _, c := range each(held.GetCeremonies(), ceremonyOf) {
+		if c.Phase == fsm.PhaseAborted {
+			undone = append(undone, c.ID)
+		}
+	}
 	for _, h := range holders {
 		share, err := s.share(h) // nothing goes before the one that stays is known to be good
 		if err != nil {
 			return 0, fmt.Errorf("custodian %s: %w", h.Name(), err)
 		}
 		share.Wipe()
-		dropped += len(h.Outdated(s.current()))
+		dropped += len(h.Outdated(s.chain, undone))
 	}
 	if dropped > 0 && !sure {
 		question := fmt.Sprintf("Without the old shares, backups from before %s never open again.\nHas a later backup been saved and verified, and does nobody need an earlier one?",
@@ -113,8 +123,13 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		}
 	}
 	for _, h := range holders {
-		if err := h.change(func(id *ceremony.Identity) error { id.Forget(s.current()); return nil }); err != nil {
+		if err := h.change(func(id *ceremony.Identity) error { id.Forget(s.chain, undone); return nil }); err != nil {
 			return 0, err
+		}
+		for _, kept := range h.Shares() {
+			if kept.ClusterID == s.clusterID() && !kept.OpensFor(s.current()) {
+				say.sayf("%s keeps the share of ceremony %s: it is open, or this cluster does not know it. After a restore, newer backups need it", h.Name(), kept.Ceremony)
+			}
 		}
 	}
 	return dropped, nil
@@ -140,7 +155,7 @@ As long as enough old shares exist, those backups can be opened, with keys in th
 					return err
 				}
 				return env.PrintText(map[string]int{"shares_dropped": dropped},
-					fmt.Sprintf("Only the share in force is left in %s. Copies still have the old ones: replace them.\n", strings.Join(f.files, " and ")))
+					fmt.Sprintf("The old shares are gone from %s. Copies still have them: replace those.\n", strings.Join(f.files, " and ")))
 			})
 		},
 	}

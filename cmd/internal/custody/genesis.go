@@ -143,6 +143,10 @@ func (g *dealing) ready() error {
 }
 
 func aborted(c fsm.Ceremony) error {
+	if c.Purpose.Changes() && c.Deal != nil {
+		return fmt.Errorf("%w: ceremony %s was aborted: %s. The old shares stay in force. But new ones had been dealt, and any %d of %s can open the master with them; if they must not: conclave ceremony rotate-master",
+			ErrCeremony, c.ID, c.Reason, c.Roster.Threshold, custodianNames(c.Roster))
+	}
 	return fmt.Errorf("%w: ceremony %s was aborted: %s; %s opens another one", ErrCeremony, c.ID, c.Reason, opener(c))
 }
 

@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/space"
@@ -39,6 +37,7 @@ import (
 
 // node is a node under construction. Fields are set in the order of the methods in Run.
 type node struct {
+	boot       seal.Boot
 	cfg        config.Config
 	version    string
 	log        *slog.Logger
@@ -174,8 +173,9 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	if err != nil {
 		return cluster.Config{}, err
 	}
+	n.boot = seal.NewBoot()
 	cfg := cluster.Config{
-		ID: cluster.NodeID(n.cfg.Node), ClusterID: n.membership.ClusterID, Boot: uuid.NewString(),
+		ID: cluster.NodeID(n.cfg.Node), ClusterID: n.membership.ClusterID, Boot: n.boot.ID(),
 		DataDir: filepath.Join(n.cfg.DataDir, clusterDir), Notes: filepath.Join(n.cfg.DataDir, notesDir), Recorded: n.replica.Recorded(), Bind: n.cfg.Cluster.Bind, Advertise: n.cfg.Cluster.Advertise,
 		Key: n.token.Identity(), FSM: n.replica, Applied: n.replica.Applied, Floor: n.replica.Floor, Members: n.members, Reach: n.reach, History: n.replica,
 		Fenceable: func(index uint64) string { return n.replica.State().Barriers().Key(index) },
@@ -256,7 +256,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Node: fsm.NodeID(n.cfg.Node), Boot: boot, Version: n.version, ClusterAddr: n.cfg.Cluster.Advertise, APIAddr: n.cfg.API.Advertise,
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
-		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, restartFile), Disk: n.disk, Now: time.Now, Logger: n.log,
+		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, restartFile), SealBoot: n.boot, Disk: n.disk, Now: time.Now, Logger: n.log,
 	}
 	if n.cfg.Backup.Wanted() {
 		n.backups = backups.NewSchedule(n.cfg.Backup, n.cfg.Node, filepath.Join(n.cfg.DataDir, backupFile), n.log)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/sha256"
 	"os"
 	"path/filepath"
 	"slices"
@@ -164,7 +165,7 @@ func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
 		w.must(err)
 		asks := func(at, as fsm.NodeID, boot, refusal string) {
 			t.Helper()
-			payload, err := control.Encode(map[string]any{"made": file.Made, "boot": boot})
+			payload, err := control.Encode(map[string]any{"made": file.Made, "boot": sha256.Sum256([]byte(boot))})
 			w.must(err)
 			answer, err := control.Open[map[string]any](func() ([]byte, error) {
 				return w.node(at).vault.Control.HandlePeer(w.ctx(), as, "restart-return", payload)
@@ -172,6 +173,16 @@ func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
 			w.must(err)
 			if why, _ := answer["why"].(string); (answer["sealed"] != nil) != (refusal == "") || !strings.Contains(why, refusal) {
 				t.Fatalf("%s answers %v, want %q", at, answer, refusal)
+			}
+		}
+		asks("n1", "n3", "thief", "still heard")
+		for _, at := range []fsm.NodeID{"n1", "n2"} { // he says that the process ends; its id is in the log
+			payload, err := control.Encode(map[string]any{"key": fsm.RestartKey{Node: "n3", Boot: w.node("n3").vault.Control.Boot, Made: file.Made}, "last": true})
+			w.must(err)
+			if _, err := control.Open[bool](func() ([]byte, error) {
+				return w.node(at).vault.Control.HandlePeer(w.ctx(), "n3", "restart-beat", payload)
+			}); err == nil {
+				t.Errorf("%s takes a heartbeat of the copy", at)
 			}
 		}
 		asks("n1", "n3", "thief", "still heard")

@@ -330,9 +330,8 @@ func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
 			w.persistent = persistent
 			same, mend := w.halfway()
 			saved, _ := w.save(w.node("n1"))
-			roster, _ := w.node("n1").replica.State().Roster()
 			for _, who := range w.custodians {
-				who.Forget(roster)
+				who.Forget(w.node("n1").replica.State().Rosters(), nil)
 			}
 			cfg := w.spare()
 			answers := w.answerFiles(w.asked(cfg, saved, nil, false, true))
@@ -459,5 +458,19 @@ func TestTheStatusNamesOverdueDrills(t *testing.T) {
 			t.Errorf("a user learns of %v: %v", st.Drills, err)
 		}
 		ahead.Store(0)
+	})
+}
+
+func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.create(w.unsealed(3), "k", hsm.ECDSAP256)
+		older, _ := w.save(w.node("n1"))
+		all := w.holders()
+		w.must(w.changes(custody.Change{Reason: "carol leaves", Remove: []string{"carol"}}, all[0], all[1]))
+		newer, _ := w.node("n1").replica.State().Roster()
+		w.custodians = []*ceremony.Identity{all[0].Identity, all[1].Identity}
+		all[0].Forget(w.restored(older, nil, true).Rosters(), nil)
+		_, err := all[0].Share(newer)
+		w.must(err)
 	})
 }

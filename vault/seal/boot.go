@@ -1,0 +1,21 @@
+package seal
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+
+	"github.com/google/uuid"
+)
+
+// Boot is what tells a process from a copy of its node. Its ID is in the log, for all to read. Only the process has what the ID is the hash of, and it shows that to
+// nobody but the nodes that it trusts with its restart key.
+type Boot [32]byte
+
+// NewBoot draws one.
+func NewBoot() (b Boot) {
+	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
+	return b
+}
+
+// ID is the process's name in the cluster.
+func (b Boot) ID() string { return uuid.NewHash(sha256.New(), uuid.Nil, b[:], 8).String() }
