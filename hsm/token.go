@@ -27,6 +27,9 @@ type Token interface {
 	// while sealed.
 	Exchange() ecdh.KeyExchanger
 
+	// Storage is the key under which the node's disk is sealed. It works while the token is sealed.
+	Storage() Storage
+
 	// ImportMaster opens the master session: it imports the three keys of m, verifies them by a known answer, and wipes
 	// nothing (m stays the caller's, who wipes it). With persist the keys are kept as token objects, so that RestoreMaster
 	// finds them after a restart. A second import replaces the first, after draining it.

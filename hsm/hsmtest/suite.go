@@ -44,6 +44,7 @@ func Run(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port), traits 
 		{"random", testRandom},
 		{"identity", testIdentity},
 		{"exchange", testExchange},
+		{"storage key", testStorage},
 		{"sealed", testSealed},
 		{"master", testMaster},
 		{"masters refused", testMastersRefused},

@@ -26,7 +26,7 @@ const (
 
 const firstEpoch = 1
 
-// nodeKeySearches has a template for each object that a node's token must hold, exactly once.
+// nodeKeySearches has a template for each object that a node's token must hold.
 func nodeKeySearches() map[string]template {
 	of := func(class uint, label string) template {
 		return template{attr(p11.CKA_CLASS, class), attr(p11.CKA_TOKEN, true), attr(p11.CKA_LABEL, label)}
@@ -46,10 +46,10 @@ func (m *module) findNodeKeys(w p11.SessionHandle) (map[string]p11.ObjectHandle,
 		if err != nil {
 			return nil, fmt.Errorf("looking for the node's keys: %w", err)
 		}
-		if len(objects) > 1 {
+		if len(objects) > 1 && (name != "storage" || len(objects) > 2) { // a roll has two
 			return nil, fmt.Errorf("%w: %d objects for the node's %s key", hsm.ErrTokenDamaged, len(objects), name)
 		}
-		if len(objects) == 1 {
+		if len(objects) > 0 {
 			found[name] = objects[0]
 		}
 	}

@@ -22,8 +22,9 @@ type contents struct {
 // storageKey wraps the data keys under which a node's records are sealed. Epoch 1 is made with the token, so that no token
 // exists that could not seal records; a roll of the epoch replaces it.
 type storageKey struct {
-	epoch uint32
-	key   []byte // 32 bytes
+	epoch  uint32
+	key    []byte // 32 bytes
+	before []byte // the key of the epoch before, during a roll; else nil
 }
 
 // keptMaster is a master that outlives the process.
@@ -51,14 +52,15 @@ func (c *contents) encode() []byte {
 	b = binary.BigEndian.AppendUint32(b, c.storage.epoch)
 	b = append(b, c.storage.key...)
 	if c.kept == nil {
-		return append(b, flagNoMaster)
+		return append(append(b, flagNoMaster), c.storage.before...)
 	}
 	b = appendField(append(b, flagHasMaster), []byte(c.kept.ClusterID))
 	b = binary.BigEndian.AppendUint32(b, c.kept.Generation)
 	b = binary.BigEndian.AppendUint64(b, c.kept.UnsealedAt)
 	b = append(b, c.kept.wrap...)
 	b = append(b, c.kept.export...)
-	return append(b, c.kept.bind...)
+	b = append(b, c.kept.bind...)
+	return append(b, c.storage.before...)
 }
 
 func appendField(b, field []byte) []byte {
@@ -72,7 +74,7 @@ func decodeContents(b []byte) (*contents, error) {
 		return nil, fmt.Errorf("%w: contents of %d bytes", hsm.ErrTokenDamaged, len(b))
 	}
 	s, c := cryptobyte.String(b), new(contents)
-	if !c.readKeys(&s) || !c.readKept(&s) || !s.Empty() {
+	if !c.readKeys(&s) || !c.readKept(&s) || !c.readBefore(&s) || !s.Empty() {
 		return nil, fmt.Errorf("%w: the contents do not decode", hsm.ErrTokenDamaged)
 	}
 	return c, nil
@@ -102,6 +104,11 @@ func (c *contents) readKept(s *cryptobyte.String) bool {
 		s.ReadBytes(&k.wrap, keySize) && s.ReadBytes(&k.export, keySize) && s.ReadBytes(&k.bind, keySize)
 	k.ClusterID, c.kept = string(clusterID), k
 	return ok
+}
+
+// readBefore reads the last field, which is there only during a roll.
+func (c *contents) readBefore(s *cryptobyte.String) bool {
+	return s.Empty() || c.storage.epoch > 1 && s.ReadBytes(&c.storage.before, keySize)
 }
 
 func readField(s *cryptobyte.String, out *[]byte, most int) bool {

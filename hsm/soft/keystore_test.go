@@ -421,3 +421,15 @@ func TestAPINThatCannotBeWritten(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestARollOutlivesTheProcess(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "token")
+	token, err := soft.Create(path, pin, cheap())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := token.Close(); err != nil {
+		t.Fatal(err)
+	}
+	hsmtest.RunStorage(t, func() (hsm.Token, error) { return soft.Open(path, pin, soft.Options{}) })
+}
