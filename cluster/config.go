@@ -121,8 +121,12 @@ type Config struct {
 	Recorded uint64
 	// Disk is that of DataDir, with a reserve for when it is full; none if nil.
 	Disk *space.Disk
-	// Sealer protects what Storage keeps of the log; store.Checksum{} if nil.
+	// Sealer protects the log, the stable values and the snapshots; store.Checksum{} if nil. Only with a *store.Keyring can anything be erased.
 	Sealer store.Sealer
+	// EraseEvery is the least time between two rolls of the storage key by one process; DefaultEraseEvery if zero.
+	EraseEvery time.Duration
+	// EraseNow reports whether a roll that is wanted must not wait for that time, because the node serves nothing until then. Nil: never.
+	EraseNow func() bool
 
 	// Key is this node: the members' states have its public half (Member.Key), and the cluster port proves it to whoever connects.
 	Key crypto.Signer
@@ -202,6 +206,10 @@ func (c *Config) setDefaults() {
 	setDefault(&c.SnapshotThreshold, 8192)
 	setDefault(&c.TrailingLogs, 10240)
 	setDefault(&c.SnapshotInterval, 2*time.Minute)
+	setDefault(&c.EraseEvery, DefaultEraseEvery)
+	if c.EraseNow == nil {
+		c.EraseNow = func() bool { return false }
+	}
 	if c.Network == nil {
 		c.Network = &tcp{}
 	}

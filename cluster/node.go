@@ -51,6 +51,8 @@ type Node struct {
 	Gossip *Gossip
 	// Leases are this node's, and while it leads those of all.
 	Leases *Leases
+	// Eraser removes old states and entries from this node's disk.
+	Eraser *Eraser
 	tenure atomic.Pointer[lease.Table] // non-nil while this node leads and knows what it leads
 
 	applied    *signal // the FSM moved
@@ -101,11 +103,14 @@ func (n *Node) open() error {
 	if n.members.noted, err = openNoted(&n.cfg, d.fresh); err != nil {
 		return errors.Join(err, d.close())
 	}
+	n.disk, n.logs = d, d.logs
+	if n.Eraser, err = newEraser(n); err != nil {
+		return errors.Join(fmt.Errorf("opening storage: %w", err), d.close())
+	}
 	listener, err := n.cfg.Network.Listen(n.cfg.Bind)
 	if err != nil {
 		return errors.Join(fmt.Errorf("cluster port: %w", err), d.close())
 	}
-	n.disk, n.logs = d, d.logs
 	n.behind.Store(d.behind)
 	n.advertise = n.cfg.Advertise
 	if n.advertise == "" {
@@ -184,7 +189,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 func (n *Node) work(ctx, serving context.Context) error {
 	inner, ctx := errgroup.WithContext(ctx)
 	for _, loop := range []func(context.Context) error{
-		n.watchLeadership, n.Leases.renewLoop, n.reconcileLoop, n.Gossip.loop, n.reads.loop, n.confirms.loop, n.teller.loop, n.watchDisk, n.Leases.watchClocks, n.catchUp, n.compact, n.announce, n.handover.loop,
+		n.watchLeadership, n.Leases.renewLoop, n.reconcileLoop, n.Gossip.loop, n.reads.loop, n.confirms.loop, n.teller.loop, n.watchDisk, n.Leases.watchClocks, n.catchUp, n.compact, n.announce, n.handover.loop, n.Eraser.loop,
 	} {
 		inner.Go(func() error { return loop(ctx) })
 	}

@@ -45,7 +45,7 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 	n.wire.Store(transport)
 	e := &engine{transport: &raftTransport{
 		NetworkTransport: transport, within: n.cfg.Timers.Heartbeat, heard: make(chan raft.RPC), sends: n.sendsTo, confirmed: n.teller.confirmed, term: n.term, refused: n.refusedRaft,
-		undoes:   n.members.undoes,
+		undoes: n.members.undoes, trim: n.Eraser.trim, hasCut: n.Eraser.hasCut,
 		mayLead:  func(id raft.ServerID) bool { return n.members.mayLead(n.members.known(), machineIn(id)) },
 		abstains: func() bool { return n.Leases.unheard.abstains() || n.disk.stuck() != nil }, stuck: n.disk.stuck,
 	}, stream: stream}

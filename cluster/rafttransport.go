@@ -37,6 +37,9 @@ type raftTransport struct {
 	stuck func() error
 	// undoes returns an error for a request that would have this node lose what was committed.
 	undoes func(command any) error
+	// trim and hasCut are the Eraser's.
+	trim   func(*raft.AppendEntriesRequest)
+	hasCut func() bool
 	// refused is told of a request that was refused.
 	refused func(raft.RPCHeader, error)
 
@@ -81,6 +84,9 @@ func (t *raftTransport) screen(ctx context.Context, behind func() bool) {
 			}
 			if t.refuse(rpc) || behind() && refuseVote(rpc) {
 				continue
+			}
+			if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				t.trim(q)
 			}
 			select {
 			case t.heard <- rpc:
@@ -235,6 +241,16 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress
 
 // InstallSnapshot implements raft.Transport.
 func (t *raftTransport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, q *raft.InstallSnapshotRequest, r *raft.InstallSnapshotResponse, data io.Reader) error {
+	// After a roll the log has no trailing entries, so one lost answer is enough to send a snapshot to a follower that is past it. That one would take this node for a
+	// usurper. So it is asked first whether it has the snapshot's last entry.
+	if t.hasCut() {
+		var has raft.AppendEntriesResponse
+		ask := &raft.AppendEntriesRequest{RPCHeader: q.RPCHeader, Term: q.Term, PrevLogEntry: q.LastLogIndex, PrevLogTerm: q.LastLogTerm}
+		if err := t.AppendEntries(id, addr, ask, &has); err != nil || has.Success {
+			*r = raft.InstallSnapshotResponse{RPCHeader: has.RPCHeader, Term: has.Term, Success: has.Success}
+			return err
+		}
+	}
 	send := func() error { return t.NetworkTransport.InstallSnapshot(id, addr, q, r, data) }
 	err := t.untilBack(q.Term, id, send(), notDialed, send) // where there was no connection, nothing of data was read
 	if err == nil {

@@ -30,7 +30,7 @@ const (
 type disk struct {
 	logs      raft.LogStore // cached
 	stable    raft.StableStore
-	snapshots raft.SnapshotStore
+	snapshots *store.Snapshots
 	fault     *store.Fault
 	files     []io.Closer
 	bolt      store.Bolt // nil where the storage was given
@@ -84,7 +84,7 @@ func mountDisk(cfg *Config, log *slog.Logger) (_ *disk, err error) {
 		d.files, d.bolt = append(d.files, file), file
 	}
 	d.sealed = store.New(inner.Logs, inner.Stable, cfg.Sealer, acknowledged, d.fault)
-	d.stable, d.snapshots = d.sealed, store.NewSnapshots(inner.Snapshots, d.fault)
+	d.stable, d.snapshots = d.sealed, store.NewSnapshots(inner.Snapshots, cfg.Sealer, d.fault)
 	return d, nil
 }
 
@@ -163,7 +163,7 @@ func openStorage(cfg *Config, log *slog.Logger) (*Storage, store.Bolt, error) {
 	if cfg.Storage != nil {
 		return cfg.Storage, nil, nil
 	}
-	// 0700: what lies there is sealed one day, but never anybody else's business.
+	// 0700: what lies there is sealed, and still nobody else's business.
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, nil, fmt.Errorf("data directory: %w", err)
 	}
@@ -171,7 +171,7 @@ func openStorage(cfg *Config, log *slog.Logger) (*Storage, store.Bolt, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	snapshots, err := store.OpenSnapshots(cfg.DataDir, keptSnapshots, (&bridge{log: log}).logger("snapshots"), asideOf(cfg, log).put)
+	snapshots, err := store.OpenSnapshots(cfg.DataDir, keptSnapshots, cfg.Sealer, (&bridge{log: log}).logger("snapshots"), asideOf(cfg, log).put)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("snapshots: %w", err), bolt.Close())
 	}

@@ -162,6 +162,16 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return &meta, io.NopCloser(bytes.NewReader(s.latest.data.Bytes())), nil
 }
 
+// Remove is store.SnapshotFiles's.
+func (s *snapshots) Remove(id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest != nil && s.latest.meta.ID == id {
+		s.latest = nil
+	}
+	return nil
+}
+
 func (s *snapshot) Write(p []byte) (int, error) { return s.data.Write(p) }
 func (s *snapshot) ID() string                  { return s.meta.ID }
 func (s *snapshot) Cancel() error               { return nil }

@@ -83,7 +83,7 @@ var order = binary.NativeEndian
 var KeyIncarnation = []byte("conclave/incarnation")
 
 // stableKeys are all that there are. A value under another name would be missing under its own, and raft would take that for none.
-var stableKeys = [][]byte{KeyCurrentTerm, keyLastVoteTerm, keyLastVoteCand, keyBehind, KeyIncarnation}
+var stableKeys = [][]byte{KeyCurrentTerm, keyLastVoteTerm, keyLastVoteCand, keyBehind, KeyIncarnation, KeyCut, KeyErased}
 
 type boltMeta struct{ root, pages, transaction uint64 }
 

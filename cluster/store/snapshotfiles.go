@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -28,7 +29,8 @@ type SnapshotFiles struct {
 
 // OpenSnapshots opens the snapshots in a data directory. It removes those that were never finished, which a process leaves that ends while it takes one or is sent one, and
 // hands every damaged one to aside, which moves it away: raft passes some of them by, as if there had been none. The caller has the lock on the directory.
-func OpenSnapshots(dataDir string, retain int, log hclog.Logger, aside func(path string, why error) error) (*SnapshotFiles, error) {
+// A snapshot that is intact and that the sealer cannot open stays where it is, and is an error.
+func OpenSnapshots(dataDir string, retain int, sealer Sealer, log hclog.Logger, aside func(path string, why error) error) (*SnapshotFiles, error) {
 	s := &SnapshotFiles{dir: filepath.Join(dataDir, snapshotsDir)}
 	var err error
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dataDir, retain, log); err != nil {
@@ -39,14 +41,23 @@ func OpenSnapshots(dataDir string, retain int, log hclog.Logger, aside func(path
 		path := filepath.Join(s.dir, e.Name())
 		if strings.HasSuffix(e.Name(), unfinished) {
 			err = errors.Join(err, os.RemoveAll(path))
-		} else if why := s.check(e.Name()); why != nil {
+			continue
+		}
+		why := s.check(e.Name(), sealer)
+		if errors.Is(why, errUnopened) {
+			return nil, why
+		}
+		if why != nil {
 			err = errors.Join(err, aside(path, why))
 		}
 	}
 	return s, err
 }
 
-func (s *SnapshotFiles) check(id string) error {
+// errUnopened: the token or its device is at fault, and the snapshot may be good.
+var errUnopened = errors.New("a snapshot cannot be opened")
+
+func (s *SnapshotFiles) check(id string, sealer Sealer) error {
 	text, err := os.ReadFile(filepath.Join(s.dir, id, metaFile))
 	if err != nil {
 		return err
@@ -63,7 +74,20 @@ func (s *SnapshotFiles) check(id string) error {
 	if err != nil {
 		return err
 	}
-	return content.Close()
+	defer content.Close()
+	if _, err = io.Copy(io.Discard, openSnapshot(&meta, content, sealer)); err != nil && !errors.Is(err, ErrDamaged) {
+		return fmt.Errorf("%w: %s: %w", errUnopened, id, err)
+	}
+	return err
+}
+
+// Remove deletes a snapshot. It is renamed first, so that a crash leaves it whole or unfinished, and never damaged.
+func (s *SnapshotFiles) Remove(id string) error {
+	path := filepath.Join(s.dir, id)
+	if err := os.Rename(path, path+unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) { // raft removes old ones too
+		return err
+	}
+	return errors.Join(syncFolder(s.dir), os.RemoveAll(path+unfinished))
 }
 
 // Create implements raft.SnapshotStore.

@@ -19,6 +19,9 @@ type Store struct {
 	sealer Sealer
 	fault  *Fault
 
+	// A record is sealed and written in one turn, so that Reseal neither misses it nor writes an older one over it.
+	writingLogs, writingValues turn
+
 	acknowledged *Acknowledged
 	behind       atomic.Bool // the storage lacks something that was acknowledged
 	replacing    atomic.Bool // a leader's entries are to take the place of others, which are gone
@@ -27,7 +30,7 @@ type Store struct {
 // New puts sealer on top of logs and stable, which may be the same object. Failures are latched in fault. What the store takes is noted in
 // acknowledged too, unless that is nil.
 func New(logs raft.LogStore, stable raft.StableStore, sealer Sealer, acknowledged *Acknowledged, fault *Fault) *Store {
-	return &Store{logs: logs, stable: stable, sealer: sealer, acknowledged: acknowledged, fault: fault}
+	return &Store{logs: logs, stable: stable, sealer: sealer, acknowledged: acknowledged, fault: fault, writingLogs: make(turn, 1), writingValues: make(turn, 1)}
 }
 
 // FirstIndex implements raft.LogStore.
@@ -90,6 +93,7 @@ func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{l
 // place of others cannot be, because raft would go on as if the others were still there.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	const doing = "writing log entries"
+	defer s.writingLogs.take()()
 	if s.replacing.Load() {
 		return s.fault.guard(doing, func() error { return s.storeLogs(logs) })
 	}
@@ -115,6 +119,7 @@ func (s *Store) storeLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore. Raft does without it on a full disk.
 func (s *Store) DeleteRange(lowest, highest uint64) error {
+	defer s.writingLogs.take()()
 	return s.fault.refusable(space.Vital, "deleting log entries", func() error {
 		last, err := s.logs.LastIndex()
 		if err != nil {
@@ -133,6 +138,7 @@ func (s *Store) DeleteRange(lowest, highest uint64) error {
 
 // Set implements raft.StableStore.
 func (s *Store) Set(key, value []byte) error {
+	defer s.writingValues.take()()
 	return s.fault.guard("writing "+string(key), func() error {
 		sealed, err := s.sealer.Seal(stableRecord(key), value)
 		if err != nil {
@@ -189,10 +195,15 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// Verify reads every log entry once, so that damage is a clear error when a node starts and not a panic inside raft later. Entries up
+// Verify reads every stable value and log entry once, so that damage is a clear error when a node starts and not a panic inside raft later. Entries up
 // to the index of the latest snapshot may be missing: who was brought back by one keeps trailing entries from before it, and the
 // log goes on behind it.
 func (s *Store) Verify(snapshot uint64) error {
+	for _, key := range stableKeys {
+		if _, err := s.Get(key); err != nil && !Absent(err) {
+			return err
+		}
+	}
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err

@@ -334,6 +334,7 @@ func (f *failingSnapshots) Open(string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return nil, nil, errors.New("no snapshot")
 }
 func (s *failingSink) Write(p []byte) (int, error) { return len(p), s.of.write }
+func (s *failingSink) Cancel() error               { return nil }
 func (s *failingSink) Close() error                { return s.of.close }
 
 func TestSnapshotFailuresAreLatched(t *testing.T) {
@@ -342,7 +343,7 @@ func TestSnapshotFailuresAreLatched(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fault := store.NewFault(nil)
-			s := store.NewSnapshots(inner, fault)
+			s := store.NewSnapshots(inner, store.Checksum{}, fault)
 			sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, nil)
 			if err == nil {
 				_, err = sink.Write([]byte("x"))

@@ -1,0 +1,142 @@
+// Package datakey seals records that rest on a node's disk: AES-256-GCM under keys derived from one secret. Raft's storage, the lifecycle log and the usage log use it.
+//
+// It does not know where the secret comes from, and keeps no state on a disk. A copy of a data directory, or a disk that was rolled back, therefore cannot repeat a nonce:
+// each Key draws a salt, derives a subkey from it (HKDF-SHA-256), and lets the standard library draw each nonce. That is also the only use of GCM that FIPS 140-3 mode permits.
+//
+// A Key is safe for concurrent use.
+package datakey
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+)
+
+const (
+	// Size of a secret, in bytes.
+	Size = 32
+	// Overhead is what Seal adds: a sealed record is salt ‖ nonce ‖ ciphertext ‖ tag.
+	Overhead = saltSize + 12 + 16
+
+	saltSize = 12
+	// sealsPerSubkey is far below the 2^32 random nonces that SP 800-38D §8.3 allows under one key.
+	sealsPerSubkey = 1 << 28
+)
+
+// ErrOpen reports a record that was changed or moved, or that another key has sealed. GCM cannot tell which.
+var ErrOpen = errors.New("the seal does not verify")
+
+// Key seals and opens records.
+type Key struct {
+	derive  func(purpose string, salt []byte) []byte // holds the secret where fmt does not reach
+	sealing atomic.Pointer[subkey]
+	opening sync.Map // [saltSize]byte to *subkey; only those that have opened a record, so damaged bytes cannot fill it
+	masking cipher.Block
+	tagging func() []byte
+}
+
+type subkey struct {
+	salt  [saltSize]byte
+	aead  cipher.AEAD
+	seals atomic.Uint64
+}
+
+// New makes the Key of a secret.
+func New(secret [Size]byte) *Key {
+	k := &Key{derive: func(purpose string, salt []byte) []byte {
+		return must(hkdf.Key(sha256.New, secret[:], salt, "conclave/v1/at-rest/"+purpose, Size))
+	}}
+	tagging := k.derive("tag", nil)
+	k.masking, k.tagging = must(aes.NewCipher(k.derive("mask", nil))), func() []byte { return tagging }
+	return k
+}
+
+// must is for constructors that fail only for a key of the wrong size.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func (k *Key) subkey(salt [saltSize]byte) *subkey {
+	key := k.derive("seal", salt[:])
+	defer clear(key)
+	return &subkey{salt: salt, aead: must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(key))))}
+}
+
+// Seal appends the sealed plaintext to dst. It opens only with the same place, which says where the record belongs. Neither may overlap what is appended.
+func (k *Key) Seal(dst, plaintext, place []byte) []byte {
+	s := k.sealing.Load()
+	if s == nil || s.seals.Add(1) >= sealsPerSubkey {
+		var salt [saltSize]byte
+		_, _ = rand.Read(salt[:]) // it never fails
+		s = k.subkey(salt)
+		k.sealing.Store(s)
+	}
+	return s.aead.Seal(append(dst, s.salt[:]...), nil, plaintext, place)
+}
+
+// Open appends the plaintext of a sealed record to dst. ErrOpen for any other bytes.
+func (k *Key) Open(dst, sealed, place []byte) ([]byte, error) {
+	if len(sealed) < Overhead {
+		return nil, ErrOpen
+	}
+	salt := [saltSize]byte(sealed)
+	s, known := k.opening.Load(salt)
+	if !known {
+		s = k.subkey(salt)
+	}
+	plaintext, err := s.(*subkey).aead.Open(dst, nil, sealed[saltSize:], place)
+	if err != nil {
+		return nil, ErrOpen
+	}
+	if !known {
+		k.opening.Store(salt, s)
+	}
+	return plaintext, nil
+}
+
+// Mask hides a hash in a file that has no room for a nonce and a tag: AES-CBC over its two blocks, with the position as the IV. It detects no change; the hash is
+// checked by whoever uses it.
+func (k *Key) Mask(position uint64, h [32]byte) [32]byte {
+	binary.BigEndian.PutUint64(h[:], binary.BigEndian.Uint64(h[:])^position)
+	k.masking.Encrypt(h[:16], h[:16])
+	subtle.XORBytes(h[16:], h[16:], h[:16])
+	k.masking.Encrypt(h[16:], h[16:])
+	return h
+}
+
+// Unmask undoes Mask.
+func (k *Key) Unmask(position uint64, h [32]byte) [32]byte {
+	k.masking.Decrypt(h[16:], h[16:])
+	subtle.XORBytes(h[16:], h[16:], h[:16])
+	k.masking.Decrypt(h[:16], h[:16])
+	binary.BigEndian.PutUint64(h[:], binary.BigEndian.Uint64(h[:])^position)
+	return h
+}
+
+// Tag stands for a name in an index: equal names have equal tags, and nobody can confirm a guess without the key.
+func (k *Key) Tag(name string) uint64 {
+	mac := hmac.New(sha256.New, k.tagging())
+	_, _ = mac.Write([]byte(name)) // a hash does not fail
+	return binary.BigEndian.Uint64(mac.Sum(nil))
+}
+
+// String hides the key.
+func (*Key) String() string { return "[redacted]" }
+
+// GoString hides the key.
+func (k *Key) GoString() string { return k.String() }
+
+// LogValue hides the key.
+func (k *Key) LogValue() slog.Value { return slog.StringValue(k.String()) }
