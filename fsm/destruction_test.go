@@ -93,3 +93,15 @@ func TestThereIsRoomToSuspend(t *testing.T) {
 	s.expect(fsm.CodeLimit, fsm.UpdateKey{Name: "k", SetLabels: []fsm.Label{{Name: "users", Value: "bob"}}})
 	s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "test"})
 }
+
+// TestAReceiptSaysHowMuchWasErased, and the state says through which index every disk must erase.
+func TestAReceiptSaysHowMuchWasErased(t *testing.T) {
+	s, _ := reachable(t, fsm.ClassStandard, fsm.StateDestroying)
+	s.must(fsm.RecordErasure{Node: "n2", Erasure: fsm.ErasureDevice, Epoch: 7, Erased: []fsm.ErasedVersion{{Key: fsm.KeyID(uuid("k")), Version: 1}}})
+	state := restored(t, snapshot(t, s.m.State())).State()
+	k, _ := state.KeyByID(fsm.KeyID(uuid("k")))
+	v := k.Versions[0]
+	if r := v.Destruction.Receipts[0]; r.Erasure != fsm.ErasureDevice || r.StorageEpoch != 7 || state.Cluster().ErasedAt != v.ChangedIndex {
+		t.Errorf("%+v; erased at %d, and the destruction began at %d", r, state.Cluster().ErasedAt, v.ChangedIndex)
+	}
+}

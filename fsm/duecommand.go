@@ -65,6 +65,9 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	k.Versions = slices.Clone(k.Versions)
 	from := k.Versions[i]
 	k.Versions[i] = from.afterDate(c.Kind, x.index, x.state.now)
+	if c.Kind == DueDestroy {
+		x.state.cluster.ErasedAt = x.index
+	}
 	if c.Kind == DueActivate && c.Version > k.Primary {
 		k.Primary = c.Version
 	}

@@ -59,6 +59,9 @@ type Cluster struct {
 	Approvals []Approval `cbor:"23,keyasint,omitempty"` // that it demands beside those of classes
 	Lockdowns []Lockdown `cbor:"24,keyasint,omitempty"`
 	Moved     uint64     `cbor:"25,keyasint,omitempty"` // index at which a key last changed its class: what was approved of a class was for the keys before
+
+	// ErasedAt is the index of the last entry that took a destroyed version's material out of the state. Every node erases what its disk has from before it.
+	ErasedAt uint64 `cbor:"26,keyasint,omitempty"`
 }
 
 // FormerNode is a node that was removed.

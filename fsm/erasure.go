@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 )
 
@@ -20,17 +21,25 @@ type Receipt struct {
 	Erasure Erasure `cbor:"3,keyasint,omitempty"`
 	Index   uint64  `cbor:"4,keyasint,omitempty"`
 	At      Time    `cbor:"5,keyasint,omitempty"`
+	// StorageEpoch is that of the node's storage key since then; 0 with ErasureState.
+	StorageEpoch uint32 `cbor:"6,keyasint,omitempty"`
 }
 
 // Erasure says what a node erased.
 type Erasure string
 
-// ErasureState: the wrapped key is not in the replicated state any more, and the node's HSM has no working copy of it. It says nothing
-// of what older snapshots and log entries on its disk hold: they are sealed, and are not rewritten by it.
-const ErasureState Erasure = "state"
+// Kinds of erasure. Each includes the one before it.
+const (
+	// ErasureState: the wrapped key is not in the replicated state any more, and the node's HSM has no working copy of it. It says nothing of a disk.
+	ErasureState Erasure = "state"
+	// ErasureFile: the storage key that opened the node's older snapshots and entries was deleted from a token that is a file. Freed blocks and copies of that file may still have it.
+	ErasureFile Erasure = "file"
+	// ErasureDevice: a device has destroyed that key, so no image of the disk opens either.
+	ErasureDevice Erasure = "device"
+)
 
 // erasures are the kinds that this release knows.
-var erasures = []Erasure{ErasureState}
+var erasures = []Erasure{ErasureState, ErasureFile, ErasureDevice}
 
 // RecordErasure is a node's receipt for versions that are being destroyed.
 type RecordErasure struct {
@@ -38,6 +47,7 @@ type RecordErasure struct {
 	Boot    string          `cbor:"2,keyasint,omitempty"`
 	Erasure Erasure         `cbor:"3,keyasint,omitempty"`
 	Erased  []ErasedVersion `cbor:"4,keyasint,omitempty"` // at most MaxErased
+	Epoch   uint32          `cbor:"5,keyasint,omitempty"` // see Receipt.StorageEpoch
 }
 
 func (c RecordErasure) by(_ *State, from NodeID) bool { return c.Node == from }
@@ -108,12 +118,16 @@ func (v KeyVersion) erasedBy(n NodeID) bool {
 
 func (c RecordErasure) addReceipt(x *execution, k Key, v KeyVersion) {
 	d := v.destruction()
-	d.Receipts = append(slices.Clip(d.Receipts), Receipt{Node: c.Node, Boot: c.Boot, Erasure: c.Erasure, Index: x.index, At: x.state.now})
+	d.Receipts = append(slices.Clip(d.Receipts), Receipt{Node: c.Node, Boot: c.Boot, Erasure: c.Erasure, Index: x.index, At: x.state.now, StorageEpoch: c.Epoch})
+	detail := "node=" + string(c.Node) + " erasure=" + string(c.Erasure)
+	if c.Epoch != 0 {
+		detail += fmt.Sprintf(" storage_epoch=%d", c.Epoch)
+	}
 	v.Destruction = &d
 	k.putVersion(x, v)
 	x.emit(Event{
 		Action: "key.erased", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version, From: v.State.String(), To: v.State.String(),
-		Detail: "node=" + string(c.Node) + " erasure=" + string(c.Erasure),
+		Detail: detail,
 	})
 	k.settleDestruction(x, v)
 }

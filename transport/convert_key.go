@@ -32,7 +32,7 @@ func destructionToPB(d *fsm.Destruction) *vaultpb.Destruction {
 }
 
 func receiptToPB(r fsm.Receipt) *vaultpb.Receipt {
-	return &vaultpb.Receipt{Node: string(r.Node), Boot: r.Boot, Erasure: string(r.Erasure), Index: r.Index, At: stamp(r.At)}
+	return &vaultpb.Receipt{Node: string(r.Node), Boot: r.Boot, Erasure: string(r.Erasure), Index: r.Index, At: stamp(r.At), StorageEpoch: r.StorageEpoch}
 }
 
 func updateFromPB(r *vaultpb.UpdateKeyRequest) fsm.UpdateKey {

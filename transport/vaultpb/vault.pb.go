@@ -2569,15 +2569,17 @@ func (x *Destruction) GetExcept() []string {
 	return nil
 }
 
-// Receipt is a node's word that it erased a version, and how: state means that the wrapped key left the replicated state and the
-// HSM has no working copy; what older snapshots and logs on its disk hold is not erased by that.
+// Receipt is a node's word that it erased a version, and how. device: its HSM has destroyed the storage key that opened older snapshots and log entries.
+// file: that key was deleted from a token that is a file. state: the version only left the replicated state and the HSM's working copies.
 type Receipt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Boot          string                 `protobuf:"bytes,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	Erasure       string                 `protobuf:"bytes,3,opt,name=erasure,proto3" json:"erasure,omitempty"`
-	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	At            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Node    string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Boot    string                 `protobuf:"bytes,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Erasure string                 `protobuf:"bytes,3,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	Index   uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	At      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	// The epoch of the node's storage key since then.
+	StorageEpoch  uint32 `protobuf:"varint,6,opt,name=storage_epoch,json=storageEpoch,proto3" json:"storage_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2645,6 +2647,13 @@ func (x *Receipt) GetAt() *timestamppb.Timestamp {
 		return x.At
 	}
 	return nil
+}
+
+func (x *Receipt) GetStorageEpoch() uint32 {
+	if x != nil {
+		return x.StorageEpoch
+	}
+	return 0
 }
 
 type Class struct {
@@ -16217,13 +16226,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bbegun_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\abegunAt\x123\n" +
 	"\adone_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06doneAt\x126\n" +
 	"\breceipts\x18\x03 \x03(\v2\x1a.conclave.vault.v1.ReceiptR\breceipts\x12\x16\n" +
-	"\x06except\x18\x04 \x03(\tR\x06except\"\x8d\x01\n" +
+	"\x06except\x18\x04 \x03(\tR\x06except\"\xb2\x01\n" +
 	"\aReceipt\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12\x18\n" +
 	"\aerasure\x18\x03 \x01(\tR\aerasure\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12*\n" +
-	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x95\a\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12#\n" +
+	"\rstorage_epoch\x18\x06 \x01(\rR\fstorageEpoch\"\x95\a\n" +
 	"\x05Class\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12#\n" +
