@@ -22,6 +22,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -77,11 +78,11 @@ func (s *solo) openVault() {
 	s.token, err = soft.Create(filepath.Join(dir, "token"), []byte("1234"), soft.Options{Argon2: soft.Argon2{Time: 1, MemoryKiB: 64, Threads: 1}})
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, s.token.Close()) })
-	j, err := journal.Open(filepath.Join(dir, "log"))
+	j, err := journal.Open(filepath.Join(dir, "log"), datakey.New([datakey.Size]byte{}))
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, j.Close()) })
 	quiet := slog.New(slog.DiscardHandler)
-	uses, err := usage.Open(usage.Config{Dir: filepath.Join(dir, "usage"), Node: "n1", Boot: "boot", Now: time.Now, Logger: quiet})
+	uses, err := usage.Open(usage.Config{Dir: filepath.Join(dir, "usage"), Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "boot", Now: time.Now, Logger: quiet})
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, uses.Close()) })
 	s.replica = replica.New(replica.Config{Journal: j, Fatal: func(err error) { s.t.Error(err) }, Logger: quiet})

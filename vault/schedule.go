@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,7 +15,7 @@ import (
 )
 
 const (
-	// lookForDue is how often a leader looks for scheduled actions that are due, and every node for keys to erase. An action may be this late.
+	// lookForDue is how often a leader looks for scheduled actions that are due. An action may be this late.
 	lookForDue = time.Second
 	// dueBatch is how many actions of each sort are taken up at a time; the rest follow at once.
 	dueBatch = 256
@@ -28,13 +27,11 @@ const (
 	lastRetry  = time.Hour
 )
 
-// scheduler carries out due actions while this node leads. On every node it erases keys that are being destroyed.
+// scheduler carries out due actions while this node leads.
 type scheduler struct {
 	plane    *control.Plane
-	guard    *guard.Guard
 	keys     *Keys
 	deferred deferred
-	erasing  atomic.Bool // a receipt is on its way
 }
 
 // deferred remembers, on a leader, what was refused and when to try it again. Only the scheduler and its workers touch it.
@@ -87,7 +84,6 @@ func (sc *scheduler) run(ctx context.Context) error {
 	for {
 		select {
 		case <-tick.C:
-			sc.eraseDestroyed()
 			for sc.executeDue(ctx) {
 			}
 		case <-ctx.Done():
@@ -195,25 +191,4 @@ func (sc *scheduler) rotationMaterial(ctx context.Context, s *fsm.State, d fsm.D
 		failed = errors.Join(failed, fmt.Errorf("node %s: %w", n.ID, err))
 	}
 	return fsm.Material{}, failed
-}
-
-// eraseDestroyed gives this node's receipt for versions that are being destroyed. Their wrapped keys left the state by the entry that
-// began the destruction; here the HSM's working copies go, sealed or not. Nobody can be using one: their use was forbidden when the
-// destruction was scheduled, a day ago at the least.
-//
-// The receipt says fsm.ErasureState, and no more than that: snapshots and log entries from before still lie on the
-// disk until they are replaced.
-func (sc *scheduler) eraseDestroyed() {
-	s := sc.plane.State()
-	list := s.Schedule().AwaitingErasure(sc.plane.Node, fsm.MaxErased)
-	if _, member := s.Node(sc.plane.Node); len(list) == 0 || !member {
-		return
-	}
-	sc.plane.Once(&sc.erasing, func(ctx context.Context) {
-		sc.guard.Forget(s)
-		err := sc.plane.Tell(ctx, fsm.RecordErasure{Node: sc.plane.Node, Boot: sc.plane.Boot, Erasure: fsm.ErasureState, Erased: list}) // one that comes twice counts once
-		if err != nil && ctx.Err() == nil {
-			sc.plane.Logger.Info("the receipt for destroyed keys is not recorded yet", "count", len(list), "err", err)
-		}
-	})
 }

@@ -60,6 +60,11 @@ type Config struct {
 	// Forwarded: see guard.Config. SyslogTrouble says which receivers are behind. Both are nil on a node without receivers.
 	Forwarded     func(ctx context.Context, class string, end uint64) error
 	SyslogTrouble func() string
+	// Erase returns when nothing on this node's disk or in its token opens a state or an entry from before the index through. It waits until that index is applied and a roll of
+	// the storage key is due, and tries again what fails. It is safe for concurrent callers, who share one roll. Erased is the Through of the last roll, and why a later one has
+	// failed so far. Both are nil where no log rests on a disk.
+	Erase  func(ctx context.Context, through uint64) (Erased, error)
+	Erased func() (through uint64, trouble error)
 	// CacheKeys bounds the working copies kept open; 0: 10 000.
 	CacheKeys int
 	// Now is the wall clock, for stamps and certificates only.
@@ -73,7 +78,7 @@ func (c Config) validate() error {
 	missing := map[string]bool{
 		"Node": c.Node == "", "Boot": c.Boot == "", "Token": c.Token == nil, "Keys": c.Keys == guard.KeyUse{}, "Replica": c.Replica == nil,
 		"Journal": c.Journal == nil, "Usage": c.Usage == nil, "Proposer": c.Proposer == nil, "Peers": c.Peers == nil, "Lease": c.Lease == nil,
-		"Now": c.Now == nil, "Logger": c.Logger == nil,
+		"Erased": c.Erase != nil && c.Erased == nil, "Now": c.Now == nil, "Logger": c.Logger == nil,
 	}
 	for field, absent := range missing {
 		if absent {
@@ -102,6 +107,7 @@ type Vault struct {
 
 	budgets *budgets
 	due     *scheduler
+	eraser  *eraser
 }
 
 // New makes a vault and hooks it to its replica; call it before raft starts.
@@ -111,6 +117,9 @@ func New(cfg Config) (*Vault, error) {
 	}
 	if cfg.Elapsed == nil {
 		cfg.Elapsed = lease.Monotonic().Now
+	}
+	if cfg.Erase == nil {
+		cfg.inMemory()
 	}
 	v := &Vault{}
 	// All parts stand on the control plane, and most on the guard. What those two ask of later parts they ask when all are there.
@@ -131,8 +140,11 @@ func New(cfg Config) (*Vault, error) {
 	})
 	v.budgets.guard, v.Crypto.guard = g, g
 	cfg.Replica.OnPublish(g.Unfence)
+	v.eraser = &eraser{plane: v.Control, guard: g, erase: cfg.Erase, erased: cfg.Erased, wake: make(chan struct{}, 1)}
+	cfg.Replica.OnPublish(v.eraser.published)
 	v.Seal = seal.New(seal.Config{
 		Control: v.Control, Token: cfg.Token, Guard: g, PersistMaster: cfg.PersistMaster, Sealed: v.budgets.giveBack,
+		Held: v.eraser.held,
 	})
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
@@ -145,7 +157,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
-	v.due = &scheduler{plane: v.Control, guard: g, keys: v.Keys}
+	v.due = &scheduler{plane: v.Control, keys: v.Keys}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {
 		return nil, fmt.Errorf("this node's identity key: %w", err)
@@ -162,7 +174,7 @@ func (v *Vault) Run(ctx context.Context) error {
 	defer v.Control.Replica.Stop() // whoever waits for a state of this node waits in vain from here on
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return v.Control.Run(ctx, v.react) })
-	for _, run := range []func(context.Context) error{v.Seal.Run, v.Record.Run, v.due.run, v.budgets.run} {
+	for _, run := range []func(context.Context) error{v.Seal.Run, v.Record.Run, v.due.run, v.eraser.run, v.budgets.run} {
 		g.Go(func() error { return run(ctx) })
 	}
 	if err := g.Wait(); !errors.Is(err, context.Canceled) {

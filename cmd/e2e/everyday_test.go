@@ -43,6 +43,7 @@ func everyDay(t *testing.T, c *devCluster) {
 	} {
 		who.bash(t, strings.NewReplacer(page.here...).Replace(strings.Join(manual(t, page.name).commands, "\n")))
 	}
+	key := who.logKey(t, c.nodes[0])
 	eventually(t, 30*time.Second, "a copy of a usage log shows who signed", func() error {
 		kept := filepath.Join(t.TempDir(), "kept")
 		if err := os.CopyFS(kept, os.DirFS(filepath.Join(c.nodes[0].data(), "usage"))); err != nil {
@@ -50,7 +51,7 @@ func everyDay(t *testing.T, c *devCluster) {
 		}
 		who.at(c.nodes[0].api).ok(t, "sign", "shared", "--in", "message")
 		id := who.field(t, "id", "key", "get", "shared")
-		named, offline := who.ok(t, "usage", "list", "--data-dir", kept, "--key", "shared"), who.at().ok(t, "usage", "list", "--data-dir", kept, "--key", id, "-o", "wide")
+		named, offline := who.ok(t, "usage", "list", "--data-dir", kept, "--log-key", key, "--key", "shared"), who.at().ok(t, "usage", "list", "--data-dir", kept, "--log-key", key, "--key", id, "-o", "wide")
 		if !regexp.MustCompile(`n1 +sign +shared`).MatchString(named.out) || !strings.Contains(offline.out, id) || strings.Contains(named.out, "payments") {
 			return errors.New(named.out + offline.out)
 		}

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	feeds "github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/usage"
@@ -164,17 +166,21 @@ func TestSyslog(t *testing.T) {
 	if got := slices.DeleteFunc(r.gets(t, feeds.Refusal, ""), func(r feeds.Record) bool { return !strings.HasSuffix(r.Subject, "low") }); len(got) != 1 {
 		t.Errorf("one refusal came as %+v", got)
 	}
-	eventually(t, time.Minute, "rsyslogd has all", func() error { return r.hasAll(t, n) })
+	key, err := logkey.Load(c.admin.logKey(t, n))
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, time.Minute, "rsyslogd has all", func() error { return r.hasAll(t, n, key.Key()) })
 	c.stop(t, n)
 }
 
 // hasAll compares its file with the node's disk.
-func (r *rsyslog) hasAll(t *testing.T, n *member) error {
+func (r *rsyslog) hasAll(t *testing.T, n *member, key *datakey.Key) error {
 	var got, want struct{ leaves, sequences []uint64 }
-	for range journal.Remains(filepath.Join(n.data(), "log")) {
+	for range journal.Remains(filepath.Join(n.data(), "log"), key) {
 		want.leaves = append(want.leaves, uint64(len(want.leaves)))
 	}
-	_, err := usage.Walk(filepath.Join(n.data(), "usage"), func(e usage.Entry) error {
+	_, err := usage.Walk(filepath.Join(n.data(), "usage"), key, func(e usage.Entry) error {
 		if e.Kind != usage.KindSegment && (e.Class != "low" || e.Outcome == usage.Refused) {
 			want.sequences = append(want.sequences, e.Sequence)
 		}

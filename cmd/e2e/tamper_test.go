@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Of a journal segment: a header with the number of its first leaf, then records of a header, the data and the leaf's hash.
+// Of a journal segment: a header with the number of its first leaf, then records of a header, the sealed data and its hash.
 const (
-	segmentHeader = len("conclave journal 1\n") + 8
+	segmentHeader = len("conclave journal 2\n") + 8
 	recordHeader  = 16
 	recordHash    = 32
 )

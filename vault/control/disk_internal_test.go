@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -35,7 +36,7 @@ func TestAFullDiskAtARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer disk.Close()
-	j, err := journal.Open(t.TempDir())
+	j, err := journal.Open(t.TempDir(), datakey.New([datakey.Size]byte{}))
 	if err != nil {
 		t.Fatal(err)
 	}

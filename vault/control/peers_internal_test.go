@@ -5,13 +5,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/replica"
 )
 
 // TestAKindHasOneHandler: were the second one taken, half of the answers would come from the wrong part.
 func TestAKindHasOneHandler(t *testing.T) {
-	j, err := journal.Open(t.TempDir())
+	j, err := journal.Open(t.TempDir(), datakey.New([datakey.Size]byte{}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -70,7 +71,7 @@ func must(t testing.TB, err error) {
 func play(t *testing.T, story func(*node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{T: t, dir: t.TempDir()}
-		j, err := journal.Open(filepath.Join(n.dir, "log"))
+		j, err := journal.Open(filepath.Join(n.dir, "log"), datakey.New([datakey.Size]byte{}))
 		must(t, err)
 		defer j.Close()
 		n.cfg = feed.Config{
@@ -96,7 +97,7 @@ func (n *node) start() {
 	n.boots++
 	var err error
 	n.cfg.Usage, err = usage.Open(usage.Config{
-		Dir: n.dir, Node: "n1", Boot: fmt.Sprint(n.boots), Now: time.Now, Logger: n.cfg.Logger, SegmentBytes: 450, Sync: func(*os.File) error { return nil },
+		Dir: n.dir, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: fmt.Sprint(n.boots), Now: time.Now, Logger: n.cfg.Logger, SegmentBytes: 640, Sync: func(*os.File) error { return nil },
 	})
 	must(n, err)
 	n.feeds = feed.New(n.cfg)
@@ -186,8 +187,8 @@ func TestMissingUsesAreSaid(t *testing.T) {
 		"usage.missing g h":           func(f []string) error { return errors.Join(os.Remove(f[0]), os.Remove(f[1])) },
 		"a b c usage.missing g h":     func(f []string) error { return os.Remove(f[1]) },
 		"a b c d e usage.missing g h": func(f []string) error { return flip(f[1], 33) },
-		"a b usage.missing d e f g h": func(f []string) error { return flip(f[0], 115) }, // a header
-		"a b c d e f g usage.missing": func(f []string) error { return flip(f[2], 115) },
+		"a b usage.missing d e f g h": func(f []string) error { return flip(f[0], 115+datakey.Overhead) }, // a header
+		"a b c d e f g usage.missing": func(f []string) error { return flip(f[2], 115+datakey.Overhead) },
 		"a b c d e f g h":             func(f []string) error { return os.Remove(f[2]) }, // the log writes its newest file again
 	} {
 		t.Run(want, func(t *testing.T) {
@@ -239,7 +240,7 @@ func TestAnotherHistory(t *testing.T) {
 			n.event(1, "e1")
 			n.want("e0 e1")
 			n.stop()
-			j, err := journal.Open(n.TempDir())
+			j, err := journal.Open(n.TempDir(), datakey.New([datakey.Size]byte{}))
 			must(n, err)
 			defer j.Close()
 			n.cfg.Journal, n.head, n.got = j, head, nil

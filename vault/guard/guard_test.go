@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -117,7 +118,7 @@ func (n *node) recording() *usage.Log {
 	n.t.Helper()
 	n.uses = filepath.Join(n.t.TempDir(), "usage")
 	l, err := usage.Open(usage.Config{
-		Dir: n.uses, Node: "n1", Boot: "boot", Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Dir: n.uses, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "boot", Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Sync: func(f *os.File) error {
 			if do := n.syncing.Load(); do != nil {
 				(*do)()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -18,7 +19,7 @@ import (
 func (n *node) recorded() (all []usage.Entry) {
 	n.t.Helper()
 	n.stopUses()
-	_, err := usage.Walk(n.uses, func(e usage.Entry) error {
+	_, err := usage.Walk(n.uses, datakey.New([datakey.Size]byte{}), func(e usage.Entry) error {
 		if e.Kind == usage.KindUse {
 			all = append(all, e)
 		}

@@ -1,5 +1,5 @@
 // Package journal keeps the records of the lifecycle log on a node's disk: append-only segments of length-prefixed records,
-// each with the RFC 6962 leaf hash of its bytes beside it.
+// each sealed under the node's log key. No file has a record's bytes, or a hash of them that can be computed without that key.
 //
 // It is not the truth: the tree's size and root are part of the replicated state. The journal is what that root is a
 // commitment to, and what an auditor recomputes it from. It knows nothing of events; it carries bytes.

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"hash/fnv"
 	"io"
 	"math"
 	"os"
@@ -16,13 +15,13 @@ import (
 	"github.com/conclave-vault/conclave/vault/segment"
 )
 
-// An index stands beside a segment that is full: for each record the hash of its subject and its place, sorted, so that the
+// An index stands beside a segment that is full: for each record a keyed hash of its subject and its place, sorted, so that the
 // events of one key are found without reading the log. It is derived, checked by a CRC, and made anew where it is missing or
 // does not fit. The segment that still grows has its index in memory, made when it is first asked for.
 //
 // The file: magic ‖ u64 first ‖ u64 count ‖ u64 bytes of the segment ‖ entries of u64 hash and u32 place ‖ u32 CRC-32C.
 const (
-	indexMagic  = "conclave index 1\n"
+	indexMagic  = "conclave index 2\n"
 	indexHeader = len(indexMagic) + 24
 	entrySize   = 12
 )
@@ -38,12 +37,6 @@ func compareEntries(a, b indexEntry) int {
 
 func indexPath(path string) string { return strings.TrimSuffix(path, segment.Suffix) + ".idx" }
 
-func subjectHash(subject string) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write([]byte(subject)) // a hash does not fail
-	return h.Sum64()
-}
-
 // IndexBy tells the journal what the subject of a record is; before the first Lookup. ok is false for bytes that have none.
 func (j *Journal) IndexBy(subject func(data []byte) (string, bool)) { j.subject = subject }
 
@@ -52,7 +45,7 @@ func (j *Journal) IndexBy(subject func(data []byte) (string, bool)) { j.subject 
 func (j *Journal) Lookup(subject string, from uint64, limit int) ([]uint64, error) {
 	j.indexing.Lock()
 	defer j.indexing.Unlock()
-	hash := subjectHash(subject)
+	hash := j.key.Tag(subject)
 	var out []uint64
 	for _, s := range j.snapshot() {
 		if s.End() <= from {
@@ -145,14 +138,14 @@ func (j *Journal) recent(s seen, hash uint64) ([]uint32, error) {
 func (j *Journal) entries(s *segment.File, from uint64) (all []indexEntry, complete bool) {
 	complete = s.Damage == nil
 	for at := s.First + from; at < s.End(); {
-		recs, err := readRecords(s, at, segment.MarkEvery, segmentBytes)
+		recs, err := j.readRecords(s, at, segment.MarkEvery, segmentBytes)
 		if err != nil {
 			return all, false
 		}
 		for _, r := range recs {
 			e := indexEntry{place: uint32(r.Leaf - s.First)}
 			if subject, ok := j.subject(r.Data); ok && r.Verifies() {
-				e.hash = subjectHash(subject)
+				e.hash = j.key.Tag(subject)
 			} else {
 				complete = false
 			}

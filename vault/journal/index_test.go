@@ -132,7 +132,7 @@ func TestLookupAfterAReplacement(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := bytes.Clone(content)
-	bad[bytes.Index(bad, long(20)[:40])+1] = '9' // it calls itself another subject's
+	bad[dataAt(bad, 20)+40] ^= 1
 	write(t, path, bad)
 	if got, err := j.Lookup("s0", 0, 3); err != nil || slices.Contains(got, 20) {
 		t.Errorf("a damaged record is in the index: %v, %v", got, err)

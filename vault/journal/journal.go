@@ -4,14 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"iter"
 	"os"
 	"slices"
 	"sync"
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
@@ -25,14 +24,18 @@ var (
 	ErrTooLarge = errors.New("journal: the record is too large")
 	// ErrDiffers: a record is whole and is not the one that the log yields for its leaf. That is no damage: this disk has another history.
 	ErrDiffers = errors.New("journal: the stored event is intact, but differs from the one that the raft log gives")
+	// ErrKey: an intact record does not open.
+	ErrKey = errors.New("this log key does not open it: the key is another node's, or the record was forged")
 	// ErrClosed: the journal is closed.
 	ErrClosed = errors.New("journal: closed")
 )
 
 // Journal is a directory of segments.
 type Journal struct {
-	dir  string
-	disk *space.Disk // see Reserve
+	dir   string
+	key   *datakey.Key
+	stamp func(data []byte) int64 // see StampBy
+	disk  *space.Disk             // see Reserve
 
 	mu       sync.Mutex
 	segments []*segment.File // by first leaf; a later one wins where two overlap
@@ -49,12 +52,13 @@ type Journal struct {
 	growing  recentIndex                      // under indexing
 }
 
-// Open scans the segments in dir, which is made (0700) if missing.
-func Open(dir string) (*Journal, error) {
+// Open scans the segments in dir, which is made (0700) if missing. Records are sealed under key. One that it does not open counts as damaged, so the caller makes sure
+// that the key is this directory's.
+func Open(dir string, key *datakey.Key) (*Journal, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
-	j, err := scan(dir)
+	j, err := scan(dir, key)
 	if err != nil {
 		return nil, err
 	}
@@ -73,12 +77,12 @@ func Open(dir string) (*Journal, error) {
 }
 
 // scan finds the segments in dir, and writes nothing.
-func scan(dir string) (*Journal, error) {
+func scan(dir string, key *datakey.Key) (*Journal, error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
-	j := &Journal{dir: dir, subject: func([]byte) (string, bool) { return "", false }}
+	j := &Journal{dir: dir, key: key, subject: func([]byte) (string, bool) { return "", false }}
 	for _, p := range paths {
 		s, err := segment.Open(p, magic)
 		if err != nil {
@@ -89,39 +93,9 @@ func scan(dir string) (*Journal, error) {
 	return j, nil
 }
 
-// Remains yields what is whole of the journal of a node that runs no more, from the first leaf on. An error comes last, and is a *Damage where a record is. Nothing is written: the disk
-// may be evidence, or let nobody write.
-func Remains(dir string) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		j, err := scan(dir)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		for leaf := uint64(0); ; {
-			page, err := j.Read(leaf, 4096, 1<<20)
-			if err != nil {
-				yield(nil, err)
-			}
-			if len(page) == 0 {
-				return
-			}
-			for _, r := range page {
-				if tlog.Hash(r.Hash) != tlog.RecordHash(r.Data) {
-					yield(nil, &Damage{Number: leaf, Reason: "the record does not match the hash stored beside it"})
-					return
-				}
-				if leaf++; !yield(r.Data, nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
 // openTree opens the stored tree, of which no more is believed than there are records for.
 func (j *Journal) openTree() (err error) {
-	if j.tree, err = openTree(j.dir); err != nil {
+	if j.tree, err = openTree(j.dir, j.key); err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
 	if from, to := j.gap(j.tree.size); from < to {
@@ -230,7 +204,7 @@ func (j *Journal) write(first uint64, data [][]byte) error {
 	ends := make([]int, len(data))
 	hashes := make([]tlog.Hash, len(data))
 	for i, d := range data {
-		j.buf, hashes[i] = appendRecord(j.buf, first+uint64(i), d)
+		j.buf, hashes[i] = j.appendRecord(j.buf, first+uint64(i), d, i == len(data)-1), tlog.RecordHash(d)
 		ends[i] = len(j.buf)
 	}
 	err = j.disk.Write(space.Vital, func() error {
@@ -280,14 +254,15 @@ func (j *Journal) compare(s *segment.File, leaf uint64, data []byte) error {
 		return err
 	}
 	rec, err := r.Next()
-	switch {
-	case err != nil:
+	if err != nil {
 		j.endReplay()
 		return err
-	case bytes.Equal(rec.Data, data) && tlog.Hash(rec.Hash) == tlog.RecordHash(data):
+	}
+	switch there := j.open(rec).Data; {
+	case there == nil:
+		return changed(leaf)
+	case bytes.Equal(there, data):
 		return nil
-	case tlog.Hash(rec.Hash) != tlog.RecordHash(rec.Data):
-		return &Damage{Number: leaf, Reason: "the record does not match the hash stored beside it"}
 	}
 	return fmt.Errorf("%w: leaf %d", ErrDiffers, leaf)
 }
@@ -422,14 +397,14 @@ func (j *Journal) Sync() error {
 }
 
 // Read returns consecutive records from leaf from, as the disk holds them now: at most limit, and about maxBytes. The records
-// before damage are returned with a nil error; a read that begins at damage returns *Damage. Data is not checked against Hash:
-// that is the reader's business, who may want to see both.
+// before damage are returned with a nil error; a read that begins at damage returns *Damage. A record that was changed is returned
+// too, and does not verify.
 func (j *Journal) Read(from uint64, limit, maxBytes int) ([]Record, error) {
 	s, err := j.locate(from)
 	if s == nil || err != nil {
 		return nil, err
 	}
-	return readRecords(s, from, limit, maxBytes)
+	return j.readRecords(s, from, limit, maxBytes)
 }
 
 // locate returns the segment that holds leaf as it is now, nil behind the end. A copy, so that readers do not hold up the appends
@@ -473,41 +448,4 @@ func (j *Journal) Close() error {
 	j.closed = true
 	j.endReplay()
 	return errors.Join(j.retire(), j.tree.sync(), j.tree.f.Close())
-}
-
-// magic is how a segment of the journal begins.
-const magic = "conclave journal 1\n"
-
-// MaxRecord bounds one record.
-const MaxRecord = segment.MaxRecord
-
-// Damage is the first leaf that a journal cannot give back as it was written; its number is the leaf.
-type Damage = segment.Damage
-
-// Record is one leaf as the disk holds it. It verifies if the hash of Data is Hash.
-type Record struct {
-	Leaf uint64
-	Data []byte
-	Hash tlog.Hash
-}
-
-// Verifies reports whether the bytes still have the hash that was stored with them.
-func (r Record) Verifies() bool { return tlog.RecordHash(r.Data) == r.Hash }
-
-// appendRecord frames a leaf and says what its hash is.
-func appendRecord(b []byte, leaf uint64, data []byte) ([]byte, tlog.Hash) {
-	h := tlog.RecordHash(data)
-	return segment.Append(b, segment.Record{Number: leaf, Data: data, Hash: segment.Hash(h)}), h
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// readRecords is segment.File's Read, in this package's words.
-func readRecords(s *segment.File, from uint64, limit, maxBytes int) ([]Record, error) {
-	recs, err := s.Read(from, limit, maxBytes)
-	out := make([]Record, len(recs))
-	for i, r := range recs {
-		out[i] = Record{Leaf: r.Number, Data: r.Data, Hash: tlog.Hash(r.Hash)}
-	}
-	return out, err
 }

@@ -10,12 +10,13 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/vault/journal"
 )
 
 func open(t *testing.T, dir string) *journal.Journal {
 	t.Helper()
-	j, err := journal.Open(dir)
+	j, err := journal.Open(dir, testKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func TestHashesThatNobodyMayRead(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "tree.hashes"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if j, err := journal.Open(dir); err == nil || j != nil {
+	if j, err := journal.Open(dir, testKey); err == nil || j != nil {
 		t.Errorf("%v, %v", j, err)
 	}
 }
@@ -302,7 +303,7 @@ func TestHashIsTheLeafHash(t *testing.T) {
 
 func FuzzOpenNeverPanics(f *testing.F) {
 	dir := f.TempDir()
-	j, err := journal.Open(dir)
+	j, err := journal.Open(dir, testKey)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -323,7 +324,7 @@ func FuzzOpenNeverPanics(f *testing.F) {
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%020d.seg", 0)), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		j, err := journal.Open(dir)
+		j, err := journal.Open(dir, testKey)
 		if err != nil {
 			return
 		}
@@ -339,3 +340,6 @@ func FuzzOpenNeverPanics(f *testing.F) {
 		}
 	})
 }
+
+// testKey seals the logs of these tests.
+var testKey = datakey.New([datakey.Size]byte{})

@@ -55,8 +55,8 @@ func (j *Journal) Replace(leaf, first uint64, data [][]byte) (evidence string, e
 	if err := j.retire(); err != nil {
 		return "", j.fail(err)
 	}
-	data = append(slices.Clip(data), rest(old, first+uint64(len(data)))...)
-	fresh, err := writeSegment(j.dir, first, data)
+	data = append(slices.Clip(data), j.rest(old, first+uint64(len(data)))...)
+	fresh, err := j.writeSegment(first, data)
 	if space.Full(err) { // nothing has changed, and it is tried again
 		return "", fmt.Errorf("journal: %w", err)
 	}
@@ -73,10 +73,10 @@ func (j *Journal) Replace(leaf, first uint64, data [][]byte) (evidence string, e
 }
 
 // rest are the records from leaf on that are good.
-func rest(s *segment.File, leaf uint64) [][]byte {
+func (j *Journal) rest(s *segment.File, leaf uint64) [][]byte {
 	var out [][]byte
 	for leaf < s.End() {
-		recs, err := readRecords(s, leaf, segment.MarkEvery, segmentBytes)
+		recs, err := j.readRecords(s, leaf, segment.MarkEvery, segmentBytes)
 		if err != nil {
 			return out
 		}
@@ -92,12 +92,12 @@ func rest(s *segment.File, leaf uint64) [][]byte {
 }
 
 // writeSegment makes a whole segment under a name that Open does not look at.
-func writeSegment(dir string, first uint64, data [][]byte) (*segment.File, error) {
-	s := segment.New(filepath.Join(dir, strings.TrimSuffix(segment.Name(first, 0), segment.Suffix)+".new"), magic, first)
+func (j *Journal) writeSegment(first uint64, data [][]byte) (*segment.File, error) {
+	s := segment.New(filepath.Join(j.dir, strings.TrimSuffix(segment.Name(first, 0), segment.Suffix)+".new"), magic, first)
 	b := segment.Header(magic, first)
-	for _, d := range data {
+	for i, d := range data {
 		before := len(b)
-		b, _ = appendRecord(b, s.End(), d)
+		b = j.appendRecord(b, s.End(), d, i == len(data)-1)
 		s.Add(int64(len(b) - before))
 	}
 	f, err := os.OpenFile(s.Path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

@@ -13,16 +13,17 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
 
 // The tree's file holds every hash of the RFC 6962 tree that will never change, in the order of tlog.StoredHashIndex, behind a
 // header: magic ‖ u64 leaves that are durable ‖ u32 CRC-32C of both. It is derived from the records and made anew where it is
-// missing: what it saves is reading the whole log for a proof, and holding the tree in memory.
+// missing: what it saves is reading the whole log for a proof, and holding the tree in memory. Each hash is masked, or it would confirm a guess of a record.
 const (
 	treeName       = "tree.hashes"
-	treeMagic      = "conclave tree 1\n"
+	treeMagic      = "conclave tree 2\n"
 	treeHeaderSize = 64 // a multiple of the hash size, with room
 )
 
@@ -32,6 +33,7 @@ var ErrTree = errors.New("journal: the stored tree does not fit the records")
 // tree is the file of hashes. The journal's lock guards it, except for reading hashes below size.
 type tree struct {
 	f     *os.File
+	key   *datakey.Key
 	disk  *space.Disk
 	size  uint64      // leaves
 	edge  []tlog.Hash // roots of the perfect subtrees, largest first
@@ -39,12 +41,12 @@ type tree struct {
 	buf   []byte
 }
 
-func openTree(dir string) (*tree, error) {
+func openTree(dir string, key *datakey.Key) (*tree, error) {
 	f, err := os.OpenFile(filepath.Join(dir, treeName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	t := &tree{f: f}
+	t := &tree{f: f, key: key}
 	if err := t.load(); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -100,29 +102,34 @@ func (t *tree) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 		if _, err := t.f.ReadAt(out[i][:], treeHeaderSize+x*tlog.HashSize); err != nil {
 			return nil, fmt.Errorf("journal: the stored tree: %w", err)
 		}
+		out[i] = t.key.Unmask(uint64(x), out[i])
 	}
 	return out, nil
 }
 
 // add appends leaves by their hashes.
 func (t *tree) add(leaves ...tlog.Hash) error {
-	at := treeHeaderSize + tlog.StoredHashCount(int64(t.size))*tlog.HashSize
+	first := tlog.StoredHashCount(int64(t.size))
+	put := func(h tlog.Hash) {
+		masked := t.key.Mask(uint64(first)+uint64(len(t.buf)/tlog.HashSize), h)
+		t.buf = append(t.buf, masked[:]...)
+	}
 	size, edge := t.size, t.edge
 	t.buf = t.buf[:0]
 	for _, h := range leaves {
-		t.buf = append(t.buf, h[:]...)
+		put(h)
 		keep := len(edge)
 		for n := size; n&1 == 1; n >>= 1 { // each trailing one of the old size is a subtree that is now complete
 			keep--
 			h = tlog.NodeHash(edge[keep], h)
-			t.buf = append(t.buf, h[:]...)
+			put(h)
 		}
 		edge = append(edge[:keep], h)
 		size++
 	}
 	t.size, t.edge = size, edge
 	return t.disk.Write(space.Vital, func() error {
-		_, err := t.f.WriteAt(t.buf, at)
+		_, err := t.f.WriteAt(t.buf, treeHeaderSize+first*tlog.HashSize)
 		return err
 	})
 }
@@ -182,7 +189,7 @@ func (j *Journal) Hashes() tlog.HashReader { return j.tree }
 // the leaf hears of it.
 func (j *Journal) extend() error {
 	for s := j.find(j.tree.size); s != nil; s = j.find(j.tree.size) {
-		recs, err := readRecords(s, j.tree.size, segment.MarkEvery, segmentBytes)
+		recs, err := j.readRecords(s, j.tree.size, segment.MarkEvery, segmentBytes)
 		if err != nil {
 			return ignoreDamage(err)
 		}
@@ -244,7 +251,7 @@ func (j *Journal) Check(from uint64, limit int) (uint64, error) {
 			break
 		}
 		if !r.Verifies() {
-			return r.Leaf, &Damage{Number: r.Leaf, Reason: "the record does not match the hash stored beside it"}
+			return r.Leaf, changed(r.Leaf)
 		}
 		if err := j.tree.check(r.Leaf, r.Hash); err != nil {
 			return r.Leaf, err

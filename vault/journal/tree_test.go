@@ -2,6 +2,8 @@ package journal_test
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
@@ -142,7 +144,7 @@ func TestCheckFindsWhichIsWrong(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := bytes.Index(good, leaf(12))
+	at := dataAt(good, 12)
 	bad := bytes.Clone(good)
 	bad[at] ^= 1
 	write(t, path, bad)
@@ -150,11 +152,26 @@ func TestCheckFindsWhichIsWrong(t *testing.T) {
 	if _, err := checkAll(t, j); !errors.As(err, &d) || d.Number != 12 {
 		t.Errorf("a changed record: %v", err)
 	}
-	hash := tlog.RecordHash(bad[at : at+len(leaf(12))])
-	copy(bad[at+len(leaf(12)):], hash[:])
+	hash := sha256.Sum256(bad[at : dataAt(bad, 13)-16-32])
+	copy(bad[dataAt(bad, 13)-16-32:], hash[:])
+	write(t, path, bad)
+	if _, err := checkAll(t, j); !errors.As(err, &d) || d.Number != 12 {
+		t.Errorf("a record rewritten with its hash, without the key: %v", err)
+	}
+	forged := t.TempDir()
+	other, lie := open(t, forged), leaf(12)
+	lie[0] ^= 1
+	if err := errors.Join(other.Append(12, lie), other.Close()); err != nil {
+		t.Fatal(err)
+	}
+	record, err := os.ReadFile(segments(t, forged)[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	copy(bad[at:], record[dataAt(record, 12):])
 	write(t, path, bad)
 	if leaf, err := checkAll(t, j); !errors.Is(err, journal.ErrTree) || leaf != 12 {
-		t.Errorf("a record rewritten with its hash: leaf %d, %v", leaf, err)
+		t.Errorf("a record rewritten with the key: leaf %d, %v", leaf, err)
 	}
 	write(t, path, good)
 	tree, err := os.ReadFile(treeFile(dir))
@@ -199,10 +216,10 @@ func leaves(from, to uint64) [][]byte {
 // TestReplaceKeepsTheEvidence for every way a segment can be spoilt, and goes on appending behind it.
 func TestReplaceKeepsTheEvidence(t *testing.T) {
 	for what, spoil := range map[string]func(path string, content []byte) error{
-		"a record's byte":  func(p string, b []byte) error { b[bytes.Index(b, leaf(5))] ^= 1; return os.WriteFile(p, b, 0o600) },
-		"a record's frame": func(p string, b []byte) error { b[bytes.Index(b, leaf(5))-9] ^= 1; return os.WriteFile(p, b, 0o600) },
+		"a record's byte":  func(p string, b []byte) error { b[dataAt(b, 5)] ^= 1; return os.WriteFile(p, b, 0o600) },
+		"a record's frame": func(p string, b []byte) error { b[dataAt(b, 5)-9] ^= 1; return os.WriteFile(p, b, 0o600) },
 		"the header":       func(p string, b []byte) error { b[3] ^= 1; return os.WriteFile(p, b, 0o600) },
-		"cut":              func(p string, b []byte) error { return os.Truncate(p, int64(bytes.Index(b, leaf(5)))) },
+		"cut":              func(p string, b []byte) error { return os.Truncate(p, int64(dataAt(b, 5))) },
 		"gone":             func(p string, _ []byte) error { return os.Remove(p) },
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -294,4 +311,13 @@ func TestASegmentWithoutAHeader(t *testing.T) {
 	}
 	readAll(t, again, 0, 12)
 	wantTree(t, again, 12)
+}
+
+// dataAt is where the data of a leaf begins in a segment.
+func dataAt(content []byte, leaf uint64) int {
+	at := len("conclave journal 2\n") + 8
+	for binary.BigEndian.Uint64(content[at+4:]) != leaf {
+		at += 16 + int(binary.BigEndian.Uint32(content[at:])) + 32
+	}
+	return at + 16
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -38,7 +39,7 @@ func newStation(t testing.TB, dir string) *station {
 	t.Helper()
 	s := &station{t: t, dir: dir}
 	var err error
-	if s.journal, err = journal.Open(dir); err != nil {
+	if s.journal, err = journal.Open(dir, datakey.New([datakey.Size]byte{})); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.journal.Close() }) // some tests break its folder
@@ -228,7 +229,7 @@ func TestDamageInTheJournalDoesNotStopTheNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content[bytes.Index(content, []byte("a:1"))] = 'z'
+	content[len(content)-64] ^= 1 // in the last record
 	if err := os.WriteFile(paths[0], content, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -26,6 +26,8 @@ type Config struct {
 	PersistMaster bool
 	// Sealed is called in the background when this node obeys a seal order.
 	Sealed func(context.Context)
+	// Held says why this node must serve no key although it is unsealed; nil if it may.
+	Held func() error
 }
 
 // Keeper keeps the seal of a node: it says whether this process may use the cluster's master, and takes part in the ceremonies that make and open it.
@@ -218,7 +220,7 @@ func (k *Keeper) MayUse(s *fsm.State) error {
 		if err := k.plane.Replica.Complete(s); err != nil {
 			return fmt.Errorf("%w: node %s: %w", guard.ErrNoLease, k.plane.Node, err)
 		}
-		return nil
+		return k.cfg.Held()
 	}
 	if n, _ := s.Node(k.plane.Node); n.Witness {
 		return fmt.Errorf("%w: %w", guard.ErrNoLease, control.WitnessError(s, n.ID))

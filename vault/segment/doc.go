@@ -3,7 +3,7 @@
 // are made of such files.
 //
 // It knows nothing of what records say, and of their hashes only that each has one beside it: what they cover is their owner's
-// business. So whoever seals records one day has this one place to do it in: data goes to the disk in Append and comes back in read.
+// business. The owners seal records before they come here.
 //
 // A File is not safe for concurrent use; a copy of it reads what it held when it was copied.
 package segment

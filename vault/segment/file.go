@@ -16,8 +16,8 @@ import (
 	"strings"
 )
 
-// MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than this.
-const MaxRecord = 64 << 10
+// MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than 64 KiB. The rest is room for a seal.
+const MaxRecord = 65 << 10
 
 // Hash is what stands beside a record.
 type Hash = [32]byte

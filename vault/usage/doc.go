@@ -9,6 +9,7 @@
 //   - Records have consecutive numbers, and the hash beside each covers the one before: what was changed, taken out or put in is found by
 //     Walk, and so is what is missing at the front, because every segment begins with a link to the one before. What was cut off at the end
 //     is found only by whoever knows how long the log was.
+//   - Names are sealed under the node's log key. The chain can be checked without it (seal.go).
 //   - What Record says is durable has been fsynced. Everything else is durable within FlushEvery, or when the buffer is half full.
 //   - Refusals are records too, bounded for each principal and in all: what stays out is counted in the next one, which comes within a minute.
 //   - Of uses nothing is dropped: a full buffer makes callers wait. Only when the log has reached its size do records of buffered uses stay out;

@@ -99,7 +99,7 @@ type Entry struct {
 }
 
 // An entry's data is: u8 kind ‖ u64 time in Unix nanoseconds ‖ what the kind has, in the order below; texts with a u16 length before
-// them, numbers big-endian. It is the input of the chain's hash, so each entry has exactly one form.
+// them, numbers big-endian. Each entry has exactly one form. seal.go says how it rests on the disk.
 
 func appendHead(b []byte, k Kind, unixNano int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(k)), uint64(unixNano))

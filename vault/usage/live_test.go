@@ -26,7 +26,7 @@ func TestTheNewestFileIsPutBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				l.settle(2*run + 1)
-				if s, err := usage.Walk(dir, nil); err != nil || s.Uses != uint64(2*run+2) {
+				if s, err := usage.Walk(dir, testKey, nil); err != nil || s.Uses != uint64(2*run+2) {
 					t.Fatalf("run %d: %d uses, %v", run, s.Uses, err)
 				}
 				l.stop()

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
@@ -26,12 +27,12 @@ var (
 const FlushEvery = 500 * time.Millisecond
 
 const (
-	magic = "conclave usage 1\n"
+	magic = "conclave usage 2\n"
 	// bufferBytes is what gathers while the disk is busy; there are two such buffers. Some five thousand records.
 	bufferBytes = 1 << 20
 	// defaultSegmentBytes is where a new segment begins: small enough to be read through for one page, large enough to keep their number low.
 	defaultSegmentBytes = 8 << 20
-	// DefaultMaxBytes holds some forty million records.
+	// DefaultMaxBytes holds some twenty-five million records.
 	DefaultMaxBytes = 8 << 30
 	// MinMaxBytes leaves room for a few segments and for what full logs still take.
 	MinMaxBytes = 64 << 20
@@ -45,8 +46,9 @@ const (
 
 // Config of a Log.
 type Config struct {
-	Dir        string // made (0700) if missing
-	Node, Boot string // whose log this is, and its process
+	Dir        string       // made (0700) if missing
+	Key        *datakey.Key // that records are sealed under
+	Node, Boot string       // whose log this is, and its process
 	// MaxBytes is the size of all segments together; 0: DefaultMaxBytes; else at least MinMaxBytes.
 	MaxBytes int64
 	// Now is the wall clock; the records' time.
@@ -62,7 +64,7 @@ type Config struct {
 
 func (c Config) validate() error {
 	switch {
-	case c.Dir == "" || c.Node == "" || c.Boot == "" || c.Now == nil || c.Logger == nil:
+	case c.Dir == "" || c.Key == nil || c.Node == "" || c.Boot == "" || c.Now == nil || c.Logger == nil:
 		return errors.New("usage: Config is incomplete")
 	case c.MaxBytes < MinMaxBytes || c.SegmentBytes < 0:
 		return fmt.Errorf("usage: a log of %d bytes; at least %d, or 0 for the default", c.MaxBytes, int64(MinMaxBytes))
@@ -115,6 +117,7 @@ type Log struct {
 	total   int64        // bytes of all segments
 	spare   []byte
 	out     []byte
+	sealer  sealer
 	alarmed time.Time
 	mark    *os.File
 	marked  time.Time // what it says

@@ -73,13 +73,16 @@ func (l *Log) resume() (cut uint64, err error) {
 	for len(paths) > 0 {
 		last := paths[len(paths)-1]
 		paths = paths[:len(paths)-1]
-		w := walker{path: last, visit: l.remember}
+		w := walker{path: last, key: l.cfg.Key, visit: l.remember}
 		if len(paths) > 0 {
 			if w.expect, w.follows, err = endOf(paths[len(paths)-1]); err != nil {
 				return 0, err
 			}
 		}
 		f, err := w.file()
+		if d, ok := errors.AsType[*Damage](err); ok && d.Number == f.First && d.Reason == errKey.Error() {
+			return 0, fmt.Errorf("%w. If this node has a new token, move the whole folder %s to an archive: custodians can open it (conclave help at-rest)", err, l.cfg.Dir)
+		}
 		if err != nil {
 			return 0, fmt.Errorf("%w; see with: conclave usage verify, and move the file to where it is kept as evidence", err)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
 
@@ -43,14 +44,14 @@ func (l *Log) Read(q Query) (p Page, err error) {
 	l.mu.Lock()
 	durable, missing := l.durable, l.missing
 	l.mu.Unlock()
-	if p, err = ReadDir(l.cfg.Dir, q, durable); p.Done {
+	if p, err = ReadDir(l.cfg.Dir, l.cfg.Key, q, durable); p.Done {
 		p.Missing = missing
 	}
 	return p, err
 }
 
 // ReadDir is Read for the records below a number, such as the Next that Walk found. It needs no Log.
-func ReadDir(dir string, q Query, durable uint64) (p Page, err error) {
+func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (p Page, err error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return Page{}, err
@@ -65,7 +66,7 @@ func ReadDir(dir string, q Query, durable uint64) (p Page, err error) {
 			p.Done = true
 			return p, nil
 		}
-		if err := p.collect(path, q, durable); err != nil || len(p.Entries) == q.Limit {
+		if err := p.collect(path, key, q, durable); err != nil || len(p.Entries) == q.Limit {
 			return p, err
 		}
 		if next == "" || p.Next >= durable {
@@ -115,8 +116,8 @@ func segmentOf(paths []string, number uint64) (path, next string) {
 }
 
 // collect takes what is wanted of one file.
-func (p *Page) collect(path string, q Query, durable uint64) error {
-	w := walker{path: path, visit: func(e Entry) error {
+func (p *Page) collect(path string, key *datakey.Key, q Query, durable uint64) error {
+	w := walker{path: path, key: key, visit: func(e Entry) error {
 		switch {
 		case e.Sequence >= durable || len(p.Entries) == q.Limit:
 			return errStop

@@ -78,7 +78,7 @@ func (t *Tail) open(active *segment.File, durable uint64) error {
 	case t.file != nil && t.file.Path == f.Path: // it grew before the log went on in another
 		t.file = f
 	default:
-		t.file, t.at, t.w = f, f.First, walker{path: f.Path, visit: t.take}
+		t.file, t.at, t.w = f, f.First, walker{path: f.Path, key: t.log.cfg.Key, visit: t.take}
 	}
 	return nil
 }

@@ -14,12 +14,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
 
 // quiet waits for the disk only where a test lets it: the clock of a bubble moves Run.
 func config(dir string) usage.Config {
-	return usage.Config{Dir: dir, Node: "n1", Boot: "boot-1", Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
+	return usage.Config{Dir: dir, Key: testKey, Node: "n1", Boot: "boot-1", Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
 }
 
 // running is a log with its Run.
@@ -79,7 +80,7 @@ func (r *running) settle(i int) {
 // uses walks through a log and returns its request ids in order.
 func uses(t testing.TB, dir string) (ids []string, s usage.Summary) {
 	t.Helper()
-	s, err := usage.Walk(dir, func(e usage.Entry) error {
+	s, err := usage.Walk(dir, testKey, func(e usage.Entry) error {
 		if e.Kind == usage.KindUse {
 			ids = append(ids, e.RequestID)
 		}
@@ -133,7 +134,7 @@ func TestRecordsComeBack(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	boots := map[string]int{}
-	if _, err := usage.Walk(dir, func(e usage.Entry) error {
+	if _, err := usage.Walk(dir, testKey, func(e usage.Entry) error {
 		if e.Kind == usage.KindUse {
 			boots[e.Boot]++
 		}
@@ -367,7 +368,7 @@ func TestATornEndIsCutOffAndSaid(t *testing.T) {
 			t.Fatalf("cut at %d: %+v", cut, s)
 		}
 		said := uint64(0)
-		if _, err := usage.Walk(dir, func(e usage.Entry) error { said += e.Cut; return nil }); err != nil || said != uint64(cut-whole) {
+		if _, err := usage.Walk(dir, testKey, func(e usage.Entry) error { said += e.Cut; return nil }); err != nil || said != uint64(cut-whole) {
 			t.Errorf("cut at %d of %d: the start says %d, %v", cut, whole, said, err)
 		}
 	}
@@ -495,3 +496,6 @@ func TestAppendAllocatesNothing(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// testKey seals the logs of these tests.
+var testKey = datakey.New([datakey.Size]byte{})

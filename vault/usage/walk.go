@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
 
@@ -41,7 +42,9 @@ const (
 
 // Walk reads a log from its first segment to its last and checks every record against the one before; visit may be nil. *Damage names the
 // first record that is not as it was written. It may be called beside the process that writes, which it then sees as a torn end.
-func Walk(dir string, visit func(Entry) error) (Summary, error) {
+//
+// key may be nil. Then the chain is checked and no seal, and uses, refusals and starts have only their Kind and Sequence.
+func Walk(dir string, key *datakey.Key, visit func(Entry) error) (Summary, error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return Summary{}, fmt.Errorf("usage log: %w", err)
@@ -61,7 +64,7 @@ func Walk(dir string, visit func(Entry) error) (Summary, error) {
 		return s.count(e, visit)
 	}
 	for i, path := range paths {
-		w := walker{path: path, visit: count}
+		w := walker{path: path, key: key, visit: count}
 		if i > 0 {
 			w.expect, w.follows = &s.Head, s.Next
 		}
@@ -107,6 +110,7 @@ func (s *Summary) count(e Entry, visit func(Entry) error) error {
 // walker goes through one segment.
 type walker struct {
 	path    string
+	key     *datakey.Key  // nil: see Walk
 	expect  *segment.Hash // that the segment continues; nil: whatever its link says
 	follows uint64        // with expect: the number that it must begin with
 	visit   func(Entry) error
@@ -157,11 +161,10 @@ func (w *walker) readError(err error) error {
 
 // record checks one record and shows it.
 func (w *walker) record(r segment.Record, first bool) error {
-	e, err := decodeEntry(r.Data)
+	e, err := openEntry(nil, r.Number, r.Data) // the chain comes first: it tells damage from a wrong key
 	if err != nil {
 		return w.damage(r.Number, err.Error())
 	}
-	e.Sequence = r.Number
 	switch {
 	case first != (e.Kind == KindSegment):
 		return w.damage(r.Number, "a segment begins with its link to the one before, and has no other")
@@ -173,6 +176,12 @@ func (w *walker) record(r segment.Record, first bool) error {
 	if w.head = chain(w.head, r.Number, r.Data); w.head != r.Hash {
 		return w.damage(r.Number, "it was changed, or one before it was")
 	}
+	if w.key != nil {
+		if e, err = openEntry(w.key, r.Number, r.Data); err != nil {
+			return w.damage(r.Number, err.Error())
+		}
+	}
+	e.Sequence = r.Number
 	if e.Kind == KindSegment || e.Kind == KindStart {
 		w.boot = e.Boot
 	}

@@ -39,7 +39,7 @@ func TestDamageIsNamed(t *testing.T) {
 				t.Fatal(err)
 			}
 			var d *usage.Damage
-			if _, err := usage.Walk(dir, nil); !errors.As(err, &d) || d.Path != path {
+			if _, err := usage.Walk(dir, testKey, nil); !errors.As(err, &d) || d.Path != path {
 				t.Fatalf("byte %d of %s: %v", at, filepath.Base(path), err)
 			}
 		}
@@ -69,7 +69,7 @@ func TestWhatIsTakenOutIsMissed(t *testing.T) {
 			t.Fatal(err)
 		}
 		var d *usage.Damage
-		if _, err := usage.Walk(dir, nil); !errors.As(err, &d) {
+		if _, err := usage.Walk(dir, testKey, nil); !errors.As(err, &d) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -86,7 +86,7 @@ func TestWhatIsTakenOutIsMissed(t *testing.T) {
 	if err := os.Remove(segments(t, dir)[0]); err != nil { // that is what archiving does
 		t.Fatal(err)
 	}
-	if s, err := usage.Walk(dir, nil); err != nil || !s.EarlierPruned {
+	if s, err := usage.Walk(dir, testKey, nil); err != nil || !s.EarlierPruned {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
@@ -140,7 +140,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("after the first segment went: %v", ids)
 	}
 	var links []time.Time
-	if _, err := usage.Walk(dir, func(e usage.Entry) error {
+	if _, err := usage.Walk(dir, testKey, func(e usage.Entry) error {
 		if e.Kind == usage.KindSegment {
 			links = append(links, e.Time)
 		}
@@ -184,7 +184,7 @@ func FuzzWalk(f *testing.F) {
 			t.Fatal(err)
 		}
 		var d *usage.Damage
-		s, err := usage.Walk(dir, nil)
+		s, err := usage.Walk(dir, testKey, nil)
 		if err != nil && !errors.As(err, &d) {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
@@ -85,7 +86,7 @@ func (l *Log) take() *batch {
 	if !b.link {
 		size = l.file.Size
 	}
-	if size+int64(len(b.buf))+int64(l.next-b.first)*int64(segment.Overhead) >= l.cfg.SegmentBytes {
+	if size+int64(len(b.buf))+int64(l.next-b.first)*int64(segment.Overhead+datakey.Overhead) >= l.cfg.SegmentBytes {
 		l.pending.link = true
 		l.next++
 	}
@@ -159,11 +160,12 @@ func (l *Log) keepActive() error {
 	return errors.Join(l.cfg.Sync(l.active), l.openMark())
 }
 
-// frame chains the entries of a batch into out and returns what each takes on the disk.
+// frame seals and chains the entries of a batch into out and returns what each takes on the disk.
 func (l *Log) frame(b *batch) (sizes []int64) {
 	l.out = l.out[:0]
 	number := b.first
-	put := func(data []byte) {
+	put := func(entry []byte) {
+		data := l.sealer.seal(l.cfg.Key, number, entry)
 		l.head = chain(l.head, number, data)
 		l.out = segment.Append(l.out, segment.Record{Number: number, Data: data, Hash: l.head})
 		sizes = append(sizes, int64(segment.Overhead+len(data)))

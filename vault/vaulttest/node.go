@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -88,10 +89,11 @@ func (n *Node) run(passing *pki.Authority) {
 	c.must(err)
 	n.Certificate = tls.Certificate{Certificate: [][]byte{shown.Raw}, PrivateKey: n.Token.Identity()}
 	n.lease = lastingLease(c, n.ID, boot)
-	n.journal, err = journal.Open(filepath.Join(n.dir, "log"))
+	key := datakey.New([datakey.Size]byte{}) // nobody attacks these logs
+	n.journal, err = journal.Open(filepath.Join(n.dir, "log"), key)
 	c.must(err)
 	n.usage, err = usage.Open(usage.Config{
-		Dir: filepath.Join(n.dir, "usage"), Node: string(n.ID), Boot: boot, Now: wholeSecond, Logger: quiet,
+		Dir: filepath.Join(n.dir, "usage"), Key: key, Node: string(n.ID), Boot: boot, Now: wholeSecond, Logger: quiet,
 		Sync: func(*os.File) error { return nil }, // no test pulls the plug
 	})
 	c.must(err)

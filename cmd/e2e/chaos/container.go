@@ -193,6 +193,18 @@ func (n *container) thaw() error {
 	return n.docker("unpause")
 }
 
+func (n *container) saveLogKey(ctx context.Context) error {
+	const inside = "/var/lib/conclave/log.key"
+	if _, err := n.boxes.call(ctx, "docker", "exec", n.name, "/conclave", "log-key", "--config", "/etc/conclave/node.yaml", "--out", inside); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(n.dir, 0o700); err != nil {
+		return err
+	}
+	_, err := n.boxes.call(ctx, "docker", "cp", n.name+":"+inside, n.logKey())
+	return err
+}
+
 // collect copies both logs out of the engine.
 func (n *container) collect(ctx context.Context) error {
 	data := filepath.Join(n.dir, "data")

@@ -113,6 +113,9 @@ func run(ctx context.Context, s settings) *result {
 		var e error
 		r.lost, r.violations, life, e = atTheEnd(ctx, c, l.states)
 		err = errors.Join(err, e)
+		for _, n := range c.nodes {
+			err = errors.Join(err, n.saveLogKey(ctx))
+		}
 	}
 	r.states, r.snapshots = len(l.states), c.snapshots()
 	r.err = errors.Join(err, c.close())

@@ -24,6 +24,8 @@ type machine interface {
 	running() bool
 	// collect brings the log of a node that has ended, and its usage log, to the node's folder.
 	collect(ctx context.Context) error
+	// saveLogKey brings the key of a running node's logs to the node's folder.
+	saveLogKey(ctx context.Context) error
 }
 
 // node is one member of the cluster.
@@ -33,6 +35,7 @@ type node struct {
 }
 
 func (n *node) config() string { return filepath.Join(n.dir, "node.yaml") }
+func (n *node) logKey() string { return filepath.Join(n.dir, "log.key") }
 func (n *node) log() string    { return filepath.Join(n.dir, "server.log") }
 
 // process is a node's process on this host.
@@ -115,6 +118,15 @@ func (n *process) freeze(ctx context.Context) error {
 }
 
 func (n *process) thaw() error { return n.signal(syscall.SIGCONT) }
+
+func (n *process) saveLogKey(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, n.binary, "log-key", "--config", n.config(), "--out", n.logKey())
+	cmd.Env = n.env
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("the log key of %s: %w: %s", n.id, err, out)
+	}
+	return nil
+}
 
 // collect has nothing to do: all is where it is looked for.
 func (n *process) collect(context.Context) error { return nil }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/usage"
@@ -22,9 +24,9 @@ type record struct {
 }
 
 // readLog walks through one usage log. A log that does not verify is a finding, and what was read of it counts.
-func readLog(dir string) (records []record, broken error) {
+func readLog(dir string, key *datakey.Key) (records []record, broken error) {
 	at := map[uint64]int{}
-	_, broken = usage.Walk(dir, func(e usage.Entry) error {
+	_, broken = usage.Walk(dir, key, func(e usage.Entry) error {
 		switch {
 		case e.Kind != usage.KindUse, e.Outcome == usage.Refused:
 		case e.Outcome == usage.Withheld:
@@ -42,12 +44,16 @@ func readLog(dir string) (records []record, broken error) {
 
 // readLogs reads the usage logs of a node: that of its present disk, and those of disks that it had before.
 func readLogs(n *node) (records []record, broken []string) {
+	secret, err := logkey.Load(n.logKey())
+	if err != nil {
+		return nil, []string{err.Error()}
+	}
 	before, err := filepath.Glob(filepath.Join(n.dir, "usage.*"))
 	if err != nil {
 		broken = append(broken, err.Error())
 	}
 	for _, dir := range append(before, filepath.Join(n.dir, "data", "usage")) {
-		found, err := readLog(dir)
+		found, err := readLog(dir, secret.Key())
 		if err != nil {
 			broken = append(broken, fmt.Sprintf("%s: %v", n.id, err))
 		}

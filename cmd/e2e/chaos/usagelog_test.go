@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -28,6 +30,9 @@ type played struct {
 
 func play(t *testing.T) *played {
 	p := &played{t: t, n: &node{id: "m1", dir: t.TempDir()}, began: time.Now(), lives: lives{}}
+	if err := new(logkey.Secret).Save(p.n.logKey()); err != nil {
+		t.Fatal(err)
+	}
 	for _, e := range []*vaultpb.Event{
 		{Index: 2, Action: "certificate.issue", SubjectId: "s1", To: "valid"}, {Index: 5, Action: "key.create", SubjectId: "k", Version: 1, To: "pre-active"},
 		{Index: 5, Action: "key.activate", SubjectId: "k", Version: 1, To: "active"}, {Index: 20, Action: "key.suspend", SubjectId: "k", Version: 1, To: "suspended"},
@@ -44,7 +49,7 @@ func (p *played) dir() string { return filepath.Join(p.n.dir, "data", "usage") }
 // write makes a usage log with these entries.
 func (p *played) write(dir string, entries ...usage.Entry) {
 	p.t.Helper()
-	l, err := usage.Open(usage.Config{Dir: dir, Node: "m1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
+	l, err := usage.Open(usage.Config{Dir: dir, Key: datakey.New([datakey.Size]byte{}), Node: "m1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -305,8 +305,8 @@ const theftNames = 20
 func tellTheft(ctx context.Context, e *Env, c *client.Client, node string) {
 	for _, line := range []string{
 		"Whoever has the machine of node " + node + " may know:",
-		"  - from its disk alone: the names and states of all keys, and the keys themselves, encrypted",
-		"  - with its PIN too: the key of the cluster's gossip",
+		"  - from its disk alone: the names and addresses of the nodes",
+		"  - with its token and PIN too: the names and states of all keys, the keys themselves, encrypted, its logs, and the key of the cluster's gossip",
 		"  - if it was unsealed when it was taken: the master; and every key could be used there until the node was removed",
 		"It may also have had certificates made, by which another machine passes for a node. The cluster makes another authority by itself, while it is unsealed.",
 		"Bring its certificate to every client, and remove the old one: conclave pki authority --out ca.crt",

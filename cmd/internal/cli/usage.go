@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -40,7 +42,7 @@ var useTable = layout{
 
 func usageList(e *Env) *cobra.Command {
 	var pages paging
-	var since, dir string
+	var since, dir, keyFile string
 	query := &vaultpb.ListUsesRequest{}
 	c := &cobra.Command{
 		Use: "list", Short: "List single uses of keys, from the nodes' usage logs, the oldest first", Args: cobra.NoArgs,
@@ -48,7 +50,7 @@ func usageList(e *Env) *cobra.Command {
 
 Where a node could not record uses, or may have lost some because it was killed, a line with the outcome not-recorded says so.
 
-With --data-dir the uses come from files: an archive, or the disk of a former node. These know keys by their ids, so the cluster is asked for the names, if you have named one.`,
+With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			at, err := parseSince("since", since, time.Now())
 			if err != nil {
@@ -64,7 +66,7 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 			}
 			list := c.ListUses
 			if dir != "" {
-				if list, err = keptUses(cmd.Context(), c, dir, query.GetKey()); err != nil {
+				if list, err = keptUses(cmd.Context(), c, dir, keyFile, query.GetKey()); err != nil {
 					return err
 				}
 			}
@@ -84,6 +86,7 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 	c.Flags().StringVar(&query.Key, "key", "", "only uses of this key")
 	c.Flags().StringVar(&query.Node, "node", "", "only of this node")
 	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
+	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)
 	c.MarkFlagsMutuallyExclusive("node", "data-dir")
 	sinceFlag(c, &since, "uses")
 	pages.flags(c)
@@ -92,6 +95,21 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 }
 
 const dataDirHelp = "a node's data `directory`, or a folder with files of one node's usage log"
+
+const logKeyHelp = "`file` with the key of that node's logs (conclave log-key)"
+
+// loadLogKey returns nil if no file is named.
+func loadLogKey(file string) (*datakey.Key, error) {
+	if file == "" {
+		return nil, nil
+	}
+	secret, err := logkey.Load(file)
+	if err != nil {
+		return nil, err
+	}
+	defer secret.Wipe()
+	return secret.Key(), nil
+}
 
 func usageFolder(dir string) (string, error) {
 	if files, _ := segment.List(dir); len(files) > 0 {
@@ -107,13 +125,19 @@ func usageFolder(dir string) (string, error) {
 type useLister = func(context.Context, *vaultpb.ListUsesRequest, ...grpc.CallOption) (*vaultpb.ListUsesReply, error)
 
 // keptUses verifies the files of a usage log, and answers from them as a node would. Without a client, keys go by their ids.
-func keptUses(ctx context.Context, c *client.Client, dir, key string) (useLister, error) {
-	dir, err := usageFolder(dir)
+func keptUses(ctx context.Context, c *client.Client, dir, keyFile, key string) (useLister, error) {
+	if keyFile == "" {
+		return nil, badArgument("usage logs are encrypted: --data-dir needs --log-key, the key of that node's logs", "conclave help at-rest")
+	}
+	logKey, err := loadLogKey(keyFile)
 	if err != nil {
 		return nil, err
 	}
+	if dir, err = usageFolder(dir); err != nil {
+		return nil, err
+	}
 	node := "?" // only the record of a start names it
-	summary, err := usage.Walk(dir, func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
+	summary, err := usage.Walk(dir, logKey, func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +158,7 @@ func keptUses(ctx context.Context, c *client.Client, dir, key string) (useLister
 		if err != nil {
 			return nil, badArgument("the page token is not one of this list", "")
 		}
-		page, err := usage.ReadDir(dir, usage.Query{From: from, Limit: cmp.Or(int(q.GetPageSize()), maxPage), KeyID: key, Since: q.GetSince().AsTime()}, summary.Next)
+		page, err := usage.ReadDir(dir, logKey, usage.Query{From: from, Limit: cmp.Or(int(q.GetPageSize()), maxPage), KeyID: key, Since: q.GetSince().AsTime()}, summary.Next)
 		reply := &vaultpb.ListUsesReply{}
 		for _, r := range page.Entries {
 			reply.Items = append(reply.Items, transport.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }))
@@ -190,25 +214,31 @@ func parseSince(flag, text string, now time.Time) (*timestamppb.Timestamp, error
 }
 
 func usageVerify(e *Env) *cobra.Command {
-	var dir string
+	var dir, keyFile string
 	c := &cobra.Command{
 		Use: "verify --data-dir DIR", Short: "Verify a node's usage log offline; exit code 1, and the record, if one byte differs", Args: cobra.NoArgs,
 		Long: `Verify the usage log in a node's data directory, or a copy of it: every record against the one before it. The node may be running.
+That needs no key, and finds damage. With --log-key each record's seal is verified too, which finds a forger who has computed the chain anew.
 
 Records that were cut off at the very end are not noticed, unless you know how many there were: compare "next" with an earlier run.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return verifyUsage(e, cmd, dir) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return verifyUsage(e, dir, keyFile) },
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
+	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)
 	_ = c.MarkFlagRequired("data-dir")
 	return c
 }
 
-func verifyUsage(e *Env, cmd *cobra.Command, dir string) error {
+func verifyUsage(e *Env, dir, keyFile string) error {
 	dir, err := usageFolder(dir)
 	if err != nil {
 		return err
 	}
-	s, err := usage.Walk(dir, nil)
+	key, err := loadLogKey(keyFile)
+	if err != nil {
+		return err
+	}
+	s, err := usage.Walk(dir, key, nil)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -21,7 +22,7 @@ func TestUsageVerify(t *testing.T) {
 	dir := filepath.Join(data, "usage")
 	start := func() {
 		t.Helper()
-		l, err := usage.Open(usage.Config{Dir: dir, Node: "n1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
+		l, err := usage.Open(usage.Config{Dir: dir, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +62,9 @@ func TestUsageVerify(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(segments[1], bytes.Replace(content, []byte("the-key"), []byte("another"), 1), 0o600); err != nil {
+	changed := bytes.Clone(content)
+	changed[len(changed)-150] ^= 1 // in the use, which only the record of the stop follows
+	if err := os.WriteFile(segments[1], changed, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	verify(1, "usage verify: usage log: record 6, in "+segments[1]+": it was changed, or one before it was")

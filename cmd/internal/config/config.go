@@ -141,14 +141,22 @@ type Snapshot struct {
 	TrailingLogs uint64 `yaml:"trailing_logs"`
 	// Interval is how often it is looked whether a snapshot is due; default 2 minutes.
 	Interval time.Duration `yaml:"interval"`
+	// EraseEvery is the least time between two rolls of the storage key, each of which takes a snapshot; default 10 minutes. A destruction waits that long at most.
+	EraseEvery time.Duration `yaml:"erase_every"`
 }
 
 // minSnapshotInterval keeps a node from doing nothing else.
 const minSnapshotInterval = time.Second
 
+// maxEraseEvery keeps a typing error from leaving destroyed keys on a disk for weeks.
+const maxEraseEvery = 24 * time.Hour
+
 func (s Snapshot) validate() error {
 	if s.Interval != 0 && s.Interval < minSnapshotInterval {
 		return fmt.Errorf("snapshot.interval: %s; at least %s, or leave it out", s.Interval, minSnapshotInterval)
+	}
+	if s.EraseEvery != 0 && (s.EraseEvery < minSnapshotInterval || s.EraseEvery > maxEraseEvery) {
+		return fmt.Errorf("snapshot.erase_every: %s; from %s to %s, or leave it out", s.EraseEvery, minSnapshotInterval, maxEraseEvery)
 	}
 	return nil
 }

@@ -87,7 +87,10 @@ func (c *checkup) membership(t *testing.T, key any, at time.Time, alter func(*me
 	if alter != nil {
 		alter(&m)
 	}
-	text, err := json.Marshal(m)
+	text, err := json.Marshal(struct {
+		Format int `json:"format"`
+		members.Membership
+	}{2, m})
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(c.cfg.DataDir, "membership.json"), text, 0o600))
 	loaded, err := node.LoadMembership(c.cfg.DataDir)

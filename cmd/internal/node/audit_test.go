@@ -35,7 +35,7 @@ func (w *world) audit() {
 // usesOf walks through the usage log on a node's disk.
 func (w *world) usesOf(id fsm.NodeID) (all []usage.Entry) {
 	w.t.Helper()
-	_, err := usage.Walk(filepath.Join(w.config(id).DataDir, usageDir), func(e usage.Entry) error {
+	_, err := usage.Walk(filepath.Join(w.config(id).DataDir, usageDir), w.node(id).rest.logs, func(e usage.Entry) error {
 		if e.Kind == usage.KindUse {
 			all = append(all, e)
 		}
@@ -78,7 +78,7 @@ func agree(states []*fsm.State) bool {
 // records, never others.
 func (w *world) recompute(id fsm.NodeID, want fsm.Tree) {
 	w.t.Helper()
-	j, err := journal.Open(filepath.Join(w.config(id).DataDir, journalDir))
+	j, err := journal.Open(filepath.Join(w.config(id).DataDir, journalDir), w.node(id).rest.logs)
 	w.must(err)
 	defer func() { w.must(j.Close()) }()
 	var tree fsm.Frontier

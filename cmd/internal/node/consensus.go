@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,7 @@ func (c consensus) Trouble() error {
 	if err := c.node.Trouble(); err != nil {
 		return err
 	}
-	return c.rival()
+	return cmp.Or(c.rival(), c.node.Eraser.Trouble())
 }
 
 func (c consensus) IsLeader() bool { return c.node.IsLeader() }

@@ -55,7 +55,7 @@ func (w *world) comeAgain(id fsm.NodeID, through *process) {
 func (w *world) wipe(id fsm.NodeID) error {
 	w.storage[id] = clustertest.NewStorage()
 	dir := w.config(id).DataDir
-	return errors.Join(os.RemoveAll(filepath.Join(dir, notesDir)),
+	return errors.Join(os.RemoveAll(filepath.Join(dir, notesDir)), os.RemoveAll(filepath.Join(dir, usageDir)),
 		os.RemoveAll(filepath.Join(dir, journalDir)), os.RemoveAll(filepath.Join(dir, membershipFile)), os.RemoveAll(filepath.Join(dir, foundingFile)))
 }
 

@@ -11,12 +11,11 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -65,7 +64,7 @@ func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life 
 	}
 	// The membership last, because with it the founding is over: without the entry the cluster would never begin, and without the
 	// administrator's certificate it would be nobody's.
-	if err := wholefile.Replace(filepath.Join(cfg.DataDir, foundingFile), store.WithSum(f.Entry)); err != nil {
+	if err := saveFounding(cfg.DataDir, token, f.Entry); err != nil {
 		return err
 	}
 	if err := errors.Join(savePassing(cfg.DataDir, f.Authority), saveShown(filepath.Join(cfg.DataDir, CertificateFile), 0, f.Certificate)); err != nil {
@@ -84,20 +83,12 @@ func describe(cfg config.Config) members.Description {
 	}
 }
 
-// founding returns the first entry while it has not been applied.
-func (n *node) founding() ([]byte, bool) {
-	b, err := os.ReadFile(filepath.Join(n.cfg.DataDir, foundingFile))
-	return b, err == nil
-}
-
 // found proposes the first entry once this node leads, and forgets it when the state shows it.
 func (n *node) found(ctx context.Context) error {
-	entry, pending := n.founding()
-	if pending {
-		var err error
-		if entry, err = store.WithoutSum(entry); err != nil {
-			return fmt.Errorf("%s, with which the cluster begins: %w; nothing has begun: run conclave init again, with an empty data directory", foundingFile, err)
-		}
+	entry, err := readSealed(n.cfg.DataDir, foundingFile, n.rest.logs)
+	pending := err == nil
+	if !pending && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%s, with which the cluster begins, is damaged: %w; nothing has begun: run conclave init again, with an empty data directory", foundingFile, err)
 	}
 	for pending && ctx.Err() == nil {
 		if n.replica.State().Initialised() {
@@ -138,7 +129,10 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 		return fmt.Errorf("%w; the node must be stopped for this", err)
 	}
 	defer func() { err = errors.Join(err, token.Close()) }()
-	if err := beforeGenesis(cfg.DataDir); err != nil {
+	if err := ownToken(token, m); err != nil {
+		return err
+	}
+	if err := beforeGenesis(cfg.DataDir, token); err != nil {
 		return err
 	}
 	cert, err := members.Reissue(m, members.Administrator{Name: admin, Key: key, Life: life}, time.Now())
@@ -159,8 +153,12 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 const genesisWithin = 10_000
 
 // beforeGenesis looks into the node's own log, which may be behind: the cluster has the last word.
-func beforeGenesis(dataDir string) error {
-	j, err := journal.Open(filepath.Join(dataDir, journalDir))
+func beforeGenesis(dataDir string, t hsm.Token) error {
+	key, err := logKeyOf(t)
+	if err != nil {
+		return err
+	}
+	j, err := openLog(dataDir, key)
 	if err != nil {
 		return err
 	}

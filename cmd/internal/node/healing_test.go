@@ -69,11 +69,11 @@ func TestDamageIsHealedFromPeers(t *testing.T) {
 			}
 			w.within(time.Minute, "healed after it was "+what, func() bool { return w.reads("n2", "b") })
 		}
-		w.changeRecord("n2", "ey/b")
+		changed := w.changeRecord("n2", "ey/b")
 		w.within(time.Minute, "healed after a byte was changed", func() bool { return w.reads("n2", "b") })
 		kept := slices.ContainsFunc(w.glob("n2", "evidence", "*"), func(path string) bool {
 			content, err := os.ReadFile(path)
-			return err == nil && bytes.Contains(content, []byte("dey/b")) || bytes.Contains(content, []byte("jey/b"))
+			return err == nil && bytes.Contains(content, changed)
 		})
 		if !kept {
 			t.Errorf("the changed record is not kept as evidence: %v", w.glob("n2", "evidence", "*"))
@@ -115,13 +115,13 @@ func TestARewrittenLogIsAnAlarm(t *testing.T) {
 func (w *world) rewrite(id fsm.NodeID, from, to string) {
 	w.t.Helper()
 	dir := w.logFolder(id)
-	old, err := journal.Open(dir)
+	old, err := journal.Open(dir, w.node(id).rest.logs)
 	w.must(err)
 	recs, err := old.Read(0, int(old.Next()), 1<<30)
 	w.must(err)
 	w.must(old.Close())
 	w.must(os.RemoveAll(dir))
-	forged, err := journal.Open(dir)
+	forged, err := journal.Open(dir, w.node(id).rest.logs)
 	w.must(err)
 	for _, r := range recs {
 		w.must(forged.Append(r.Leaf, bytes.ReplaceAll(r.Data, []byte(from), []byte(to))))

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/members"
 )
@@ -39,7 +40,7 @@ func (w *world) invite(id fsm.NodeID, through *process) members.JoinToken {
 func (p *process) fingerprint() cluster.Fingerprint { return sha256.Sum256(p.membership.Key()) }
 
 // knock is the new node's call.
-func (w *world) knock(id fsm.NodeID, token *soft.Token, t members.JoinToken, at *process) (members.Membership, error) {
+func (w *world) knock(id fsm.NodeID, token hsm.Token, t members.JoinToken, at *process) (members.Membership, error) {
 	w.t.Helper()
 	payload, err := members.JoinRequest(t, describe(w.config(id)), token)
 	w.must(err)
@@ -51,7 +52,7 @@ func (w *world) knock(id fsm.NodeID, token *soft.Token, t members.JoinToken, at 
 }
 
 // reopenToken opens the token of a node that is not running.
-func (w *world) reopenToken(id fsm.NodeID) *soft.Token {
+func (w *world) reopenToken(id fsm.NodeID) hsm.Token {
 	w.t.Helper()
 	token, err := soft.Open(filepath.Join(w.config(id).DataDir, token.SoftFile), pin, cheap)
 	w.must(err)

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/backup"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -31,9 +33,9 @@ type later struct {
 }
 
 // openLater checks that a file continues the backup's log, by the word of a node that the custodians know.
-func openLater(path string, saved backup.Manifest) (later, error) {
+func openLater(path string, saved backup.Manifest, logKeys []*datakey.Key) (later, error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return openOldDisk(path, saved)
+		return openOldDisk(path, saved, logKeys)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -89,16 +91,61 @@ func (l *inClear) take(e fsm.Event) {
 	}
 }
 
-// openOldDisk reads the lifecycle log in the data directory of a node that cannot run any more, up to the first damage. No node has signed its end, but up to the backup's it must be the
-// same log, and what comes after can only take away (fsm.Machine.TakeAgain).
-func openOldDisk(dir string, saved backup.Manifest) (later, error) {
-	dir = filepath.Join(dir, journalDir)
-	if _, err := os.Stat(dir); err != nil {
+// openOldDisk takes the lifecycle log in the data directory of a node that cannot run any more. Its token may be lost. Unless one of the keys opens the log it stays sealed
+// until the custodians have answered: they are asked with what can be seen without the key, and that is checked when it is opened.
+func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (later, error) {
+	log := filepath.Join(dir, journalDir)
+	if _, err := os.Stat(log); err != nil {
 		return later{}, fmt.Errorf("it is no node's data directory: %w", err)
 	}
+	m, err := LoadMembership(dir) // any other error leaves m empty, and the log may be good all the same
+	if errors.Is(err, ErrFormat) {
+		return later{}, fmt.Errorf("%w. For --log, have that release export the log: conclave log export", err)
+	}
+	for _, key := range logKeys {
+		if l, err := readOldDisk(log, saved, key); !errors.Is(err, journal.ErrKey) {
+			return l, err
+		}
+	}
+	deposits, err := logkey.ReadDeposits(log)
+	if err == nil && !deposits.Has(saved.Master.Backup) {
+		err = logkey.ErrNotDeposited
+	}
+	if err != nil {
+		return later{}, fmt.Errorf("its log is encrypted, and custodians cannot open it: %w. If you have the node's log key, give it with --log-key", err)
+	}
+	seen := journal.Survey(log)
+	if seen.Leaves < saved.Log.Size {
+		return later{}, errors.Join(fmt.Errorf("its log ends with event %d, before the backup's %d", seen.Leaves, saved.Log.Size), seen.Damage)
+	}
+	l := later{until: fsm.Time(seen.Stamp), epoch: m.Epoch, sum: seen.Sum, close: func() error { return nil }}
+	l.read = func(with *ceremony.BackupIdentity) ([]fsm.Event, error) {
+		secret, err := deposits.Open(with)
+		if err != nil {
+			return nil, fmt.Errorf("--log %s: %w", dir, err)
+		}
+		defer secret.Wipe()
+		opened, err := readOldDisk(log, saved, secret.Key())
+		if err != nil {
+			return nil, fmt.Errorf("--log %s: %w", dir, err)
+		}
+		if opened.until < l.until || opened.epoch > max(l.epoch, saved.Epoch) {
+			return nil, fmt.Errorf("--log %s: it ends at %s in epoch %d, and the custodians were told otherwise. Get its log key (conclave help at-rest), and make the request anew with --log-key", dir, opened.until, opened.epoch)
+		}
+		return opened.read(with)
+	}
+	return l, nil
+}
+
+// readOldDisk reads a lifecycle log up to the first damage. No node has signed its end, but up to the backup's it must be the same log, and what comes after can only take
+// away (fsm.Machine.TakeAgain).
+func readOldDisk(dir string, saved backup.Manifest, key *datakey.Key) (later, error) {
 	l, tree := newLater(saved), fsm.Frontier{}
 	var damage error
-	for data, err := range journal.Remains(dir) {
+	for data, err := range journal.Remains(dir, key) {
+		if errors.Is(err, journal.ErrKey) {
+			return later{}, err
+		}
 		if err != nil {
 			damage = err
 			break

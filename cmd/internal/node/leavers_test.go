@@ -19,7 +19,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/members"
 )
@@ -188,7 +187,7 @@ func TestLeaversAtEveryPort(t *testing.T) {
 				for _, l := range leavers {
 					l.tries(p, when)
 				}
-				for what, machine := range map[string]*soft.Token{"the machine that used it": key, "another": w.newToken("n7")} {
+				for what, machine := range map[string]hsm.Token{"the machine that used it": key, "another": w.newToken("n7")} {
 					if _, err := w.knock("n6", machine, invitation, p); err == nil || !strings.Contains(err.Error(), "unknown, used, expired") {
 						t.Errorf("%s takes a used token from %s, %s: %v", p.id, what, when, err)
 					}

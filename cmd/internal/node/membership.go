@@ -60,7 +60,8 @@ func restores(dir string) bool {
 }
 
 // dataFormat is that of everything in a data directory; files from before it was written down have the first. What the cluster agrees on has the feature level instead.
-const dataFormat = 1
+// Format 1 was not sealed.
+const dataFormat = 2
 
 // ErrFormat: another release wrote the data directory.
 var ErrFormat = errors.New("the data directory has format")
@@ -94,8 +95,7 @@ func LoadMembership(dir string) (members.Membership, error) {
 		return m, fmt.Errorf("%s is damaged: %w; %s", membershipFile, err, giveBack)
 	}
 	if written.Format != 0 && written.Format != dataFormat {
-		return m, fmt.Errorf("%w %d, and this release reads %d: start the release that wrote it. To change over, restore a backup, since each release opens those of the one before it: conclave help all-is-lost",
-			ErrFormat, written.Format, dataFormat)
+		return m, errFormat(written.Format)
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf("%s is damaged: %w; %s", membershipFile, err, giveBack)
@@ -103,7 +103,15 @@ func LoadMembership(dir string) (members.Membership, error) {
 	if !whole(m) {
 		return m, fmt.Errorf("%s is damaged: a part of it is missing; %s", membershipFile, giveBack)
 	}
+	if written.Format == 0 {
+		return members.Membership{}, errFormat(1)
+	}
 	return m, nil
+}
+
+func errFormat(format int) error {
+	return fmt.Errorf("%w %d, and this release reads %d: start the release that wrote it. To change over, restore a backup, since each release opens those of the one before it: conclave help all-is-lost",
+		ErrFormat, format, dataFormat)
 }
 
 // giveBack is what helps where a file is gone that no other node has.

@@ -44,6 +44,7 @@ type node struct {
 	plain      *slog.Logger // for cluster, which names the node itself
 	disk       *space.Disk
 	token      token.Token
+	rest       atRest
 	membership members.Membership
 	shown      *shown
 	written    atomic.Pointer[members.Membership] // the same as its file has it now, see followRecord
@@ -99,7 +100,7 @@ func (n *node) openToken(context.Context) (err error) {
 		return member // what else is missing comes with joining
 	}
 	if _, lost := os.Stat(TokenPath(n.cfg.DataDir)); errors.Is(err, hsm.ErrTokenDamaged) || err != nil && !stranger && n.cfg.HSM.Type == config.SoftType && errors.Is(lost, fs.ErrNotExist) {
-		return fmt.Errorf("this node's keys: %w; %s", err, giveBack)
+		return fmt.Errorf("this node's keys: %w; %s", err, tokenBack)
 	}
 	if err != nil {
 		return err
@@ -117,10 +118,16 @@ func (n *node) openDisk(context.Context) (err error) {
 }
 
 func (n *node) openJournal(context.Context) (err error) {
-	if err := settleEvents(n.cfg.DataDir, raftStorage(n.cfg)); err != nil {
+	if err := ownToken(n.token, n.membership); err != nil {
+		return err
+	}
+	if n.rest, err = openAtRest(n.token); err != nil {
+		return err
+	}
+	if err := settleEvents(n.cfg.DataDir, raftStorage(n.cfg), n.rest); err != nil {
 		return fmt.Errorf("finishing the beginning of an epoch: %w", err)
 	}
-	n.journal, err = journal.Open(filepath.Join(n.cfg.DataDir, journalDir))
+	n.journal, err = openLog(n.cfg.DataDir, n.rest.logs)
 	if err != nil {
 		return err
 	}
@@ -161,14 +168,15 @@ func (n *node) openCluster(context.Context) error {
 
 func (n *node) openUsage(boot string) (err error) {
 	n.usage, err = usage.Open(usage.Config{
-		Dir: filepath.Join(n.cfg.DataDir, usageDir), Node: n.cfg.Node, Boot: boot, MaxBytes: int64(n.cfg.UsageLog.MaxMiB) << 20, Now: time.Now, Logger: n.log, Disk: n.disk, Sync: n.usageSync,
+		Dir: filepath.Join(n.cfg.DataDir, usageDir), Key: n.rest.logs, Node: n.cfg.Node, Boot: boot, MaxBytes: int64(n.cfg.UsageLog.MaxMiB) << 20, Now: time.Now, Logger: n.log, Disk: n.disk, Sync: n.usageSync,
 	})
 	return err
 }
 
 // clusterConfig says what this node is to the cluster; a new process each time it is called.
 func (n *node) clusterConfig() (cluster.Config, error) {
-	_, founding := n.founding()
+	_, err := os.Stat(filepath.Join(n.cfg.DataDir, foundingFile))
+	founding := err == nil
 	gossip, err := n.gossip()
 	if err != nil {
 		return cluster.Config{}, err
@@ -182,6 +190,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 		Available: func() bool { return n.replica.State().Barriers().HasAvailable() },
 		Addresses: addresses(n.cfg), Handler: n.handlePeer, JoinHandler: n.handleJoin, Bootstrap: founding,
 		Succession: func(machine func([]byte) bool) []byte { return epoch.SuccessionOf(n.replica.State(), machine) }, Succeeded: n.succeeded,
+		Sealer: n.rest.ring, EraseEvery: n.cfg.Snap.EraseEvery, EraseNow: func() bool { return n.vault.AwaitsErasure() },
 		Disk: n.disk, SnapshotThreshold: n.cfg.Snap.Threshold, TrailingLogs: n.cfg.Snap.TrailingLogs,
 		PreferLeader: n.cfg.PreferLeader, SnapshotInterval: n.cfg.Snap.Interval, Gossip: gossip, Logger: n.plain, Refused: n.refusedPeer,
 	}
@@ -257,6 +266,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
 		PersistMaster: n.cfg.Seal == "persistent", Disk: n.disk, Now: time.Now, Logger: n.log,
 	}
+	cfg.Erase, cfg.Erased = n.erase, n.erased
 	if n.cfg.Backup.Wanted() {
 		n.backups = backups.NewSchedule(n.cfg.Backup, n.cfg.Node, filepath.Join(n.cfg.DataDir, backupFile), n.log)
 		cfg.Backups = n.backups.Status
@@ -307,6 +317,7 @@ func (n *node) openHealth(context.Context) error {
 	n.health = newHealth(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
 	n.health.disk = n.disk
 	n.health.servePIN(n.token, n.log)
+	n.health.serveLogKey(n.token, n.log)
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -40,6 +41,7 @@ type survivor struct {
 	dir     string
 	self    fsm.NodeID
 	token   hsm.Token
+	rest    atRest         // set by open and begun
 	storage cluster.Config // raft's
 	network cluster.Network
 	moved   map[cluster.NodeID]string // where members are found that have moved
@@ -60,10 +62,13 @@ func (s *survivor) open() (err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if err := settleEvents(s.dir, s.storage); err != nil {
+	if err := s.unlock(); err != nil {
 		return err
 	}
-	if s.journal, err = journal.Open(filepath.Join(s.dir, journalDir)); err != nil {
+	if err := settleEvents(s.dir, s.storage, s.rest); err != nil {
+		return err
+	}
+	if s.journal, err = openLog(s.dir, s.rest.logs); err != nil {
 		return err
 	}
 	s.storage.Recorded = replica.New(replica.Config{Journal: s.journal}).Recorded()
@@ -78,9 +83,19 @@ func (s *survivor) open() (err error) {
 	})
 }
 
+// unlock asks the token for the keys of the data directory.
+func (s *survivor) unlock() (err error) {
+	s.rest, err = openAtRest(s.token)
+	s.storage.Sealer = s.rest.ring
+	return err
+}
+
 // begun opens an empty node with a state from elsewhere.
 func (s *survivor) begun(state *fsm.State) (err error) {
-	if s.journal, err = journal.Open(filepath.Join(s.dir, journalDir)); err != nil {
+	if err := s.unlock(); err != nil {
+		return err
+	}
+	if s.journal, err = openLog(s.dir, s.rest.logs); err != nil {
 		return err
 	}
 	s.machine = fsm.Continue(state)
@@ -282,7 +297,7 @@ func (s *survivor) apply(index uint64, c fsm.Command, who fsm.Actor) error {
 func (s *survivor) install() error {
 	state := s.state()
 	self, _ := state.Node(s.self)
-	if err := pendingOf(state, s.late).save(s.dir); err != nil {
+	if err := pendingOf(state, s.late).save(s.dir, s.rest.logs); err != nil {
 		return err
 	}
 	only := cluster.Member{ID: cluster.NodeID(self.ID), Addr: self.ClusterAddr, Key: self.IdentityKey}
@@ -299,7 +314,7 @@ func (s *survivor) install() error {
 	if err != nil {
 		return err
 	}
-	return settleEvents(s.dir, s.storage)
+	return settleEvents(s.dir, s.storage, s.rest)
 }
 
 // pendingEvents are those that the lifecycle log gets once the new epoch has begun. Had it them before, and the epoch did not begin, the old state would lack them.
@@ -317,18 +332,18 @@ func pendingOf(state *fsm.State, late []fsm.Event) pendingEvents {
 	return p
 }
 
-func (p pendingEvents) save(dir string) error {
+func (p pendingEvents) save(dir string, key *datakey.Key) error {
 	text, err := cbor.Marshal(p)
 	if err != nil {
 		return err
 	}
-	return wholefile.Replace(filepath.Join(dir, eventsFile), text)
+	return saveSealed(dir, eventsFile, key, text)
 }
 
 // settleEvents gives the lifecycle log the events of an epoch that has begun: at once, or, if that was interrupted, before the node starts.
-func settleEvents(dir string, storage cluster.Config) error {
+func settleEvents(dir string, storage cluster.Config, rest atRest) error {
 	path := filepath.Join(dir, eventsFile)
-	text, err := os.ReadFile(path)
+	text, err := readSealed(dir, eventsFile, rest.logs)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -339,11 +354,12 @@ func settleEvents(dir string, storage cluster.Config) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+	storage.Sealer = rest.ring
 	begun, err := cluster.HasBegun(storage, p.Index)
 	if err != nil || !begun {
 		return errors.Join(err, wholefile.Remove(path))
 	}
-	j, err := journal.Open(filepath.Join(dir, journalDir))
+	j, err := openLog(dir, rest.logs)
 	if err != nil {
 		return err
 	}

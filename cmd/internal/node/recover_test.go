@@ -309,15 +309,14 @@ func TestAnInterruptedRecoveryLeavesOldOrNew(t *testing.T) {
 				w.must(err)
 				w.must(s.apply(s.remains.Next(), signed, "spiffe://c/node/n1"))
 				next := s.state()
-				w.must(pendingOf(next, s.late).save(s.dir))
+				w.must(pendingOf(next, s.late).save(s.dir, s.rest.logs))
 				if begun {
 					self, _ := next.Node("n1")
 					w.must(s.remains.Begin(cluster.Member{ID: "n1", Addr: self.ClusterAddr, Key: self.IdentityKey}, next.Applied(), next.WriteSnapshot))
 				}
-				storage := s.storage
+				w.must(s.close())
+				w.must(settleEvents(s.dir, s.storage, s.rest)) // as a start does
 				w.leaves(s)
-
-				w.must(settleEvents(s.dir, storage)) // as a start does
 				n1 := w.restart("n1")
 				w.leader()
 				w.unseal("n1") // whether it is old or new: nothing was lost, and the administrator is

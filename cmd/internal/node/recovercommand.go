@@ -87,18 +87,23 @@ func withSurvivor(cfg config.Config, do func(*survivor) error) (err error) {
 	if cfg.Network == "wan" {
 		s.lease = wanLease()
 	}
-	if err := s.open(); errors.Is(err, store.ErrLocked) {
+	// Before the token is opened: a device's PIN is not tried for nothing.
+	if _, err := store.CheckBolt(filepath.Join(s.storage.DataDir, "raft.db")); errors.Is(err, store.ErrLocked) {
 		return fmt.Errorf("the server of this node runs: stop it first (%w)", err)
-	} else if err != nil {
+	}
+	t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return fmt.Errorf("%w; only this node's token opens its data. Without it, go on with another node, or with a backup (conclave restore)", err)
+	}
+	defer func() { err = errors.Join(err, t.Close()) }()
+	if err := ownToken(t, m); err != nil {
+		return err
+	}
+	s.token = t
+	if err := s.open(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, t.Close()) }()
-	s.token = t
 	return do(s)
 }
 

@@ -67,6 +67,9 @@ func (r *restoration) rehearse(ctx context.Context, files []string) (done rehear
 	if err != nil {
 		return done, err
 	}
+	if err := r.logKeys.save(key); err != nil {
+		return done, err
+	}
 	state, err := content.State()
 	if err != nil {
 		return done, err

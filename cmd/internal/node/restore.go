@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
@@ -34,6 +35,7 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 	var file, reason, out string
 	var complete, rehearse bool
 	var answers, logs []string
+	var keys logKeyFlags
 	cmd := &cobra.Command{
 		Use:   "restore BACKUP --config node.yaml (--reason TEXT --out REQUEST | --answer FILE …)",
 		Short: "Bring a cluster back from a backup",
@@ -68,7 +70,11 @@ opens. No key is used, the cluster runs on, and what this machine has of it is w
 					return err
 				}
 			}
-			r, err := openRestoration(cfg, args[0], logs, cmd.ErrOrStderr())
+			logKeys, err := keys.load(rehearse && len(answers) > 0)
+			if err != nil {
+				return err
+			}
+			r, err := openRestoration(cfg, args[0], logs, cmd.ErrOrStderr(), logKeys...)
 			if errors.Is(err, backup.ErrBackup) {
 				return kind.New(kind.NotVerified, err.Error(), nil)
 			}
@@ -76,6 +82,7 @@ opens. No key is used, the cluster runs on, and what this machine has of it is w
 				return err
 			}
 			r.members = func(s *survivor) error { return s.nobodyAnswers(cmd.Context()) }
+			r.logKeys = keys
 			switch {
 			case len(answers) == 0:
 				err = r.request(reason, complete, rehearse, out)
@@ -97,6 +104,7 @@ opens. No key is used, the cluster runs on, and what this machine has of it is w
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "restore nothing: only see whether every key in the backup opens")
 	cmd.Flags().StringArrayVar(&logs, "log", nil, "`file` with what was revoked after the backup, or a copy of the data directory of a node that cannot run any more (repeatable)")
 	cmd.Flags().StringArrayVar(&answers, "answer", nil, "`file` with a custodian's answer (repeatable)")
+	keys.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
@@ -109,11 +117,13 @@ type restoration struct {
 	saved backup.Manifest
 	later []later
 	w     io.Writer
+	// logKeys say which node's log key a rehearsal saves, if any.
+	logKeys logKeyFlags
 	// members calls those that the backup has. Nil: nobody is called.
 	members func(*survivor) error
 }
 
-func openRestoration(cfg config.Config, path string, logs []string, w io.Writer) (_ *restoration, err error) {
+func openRestoration(cfg config.Config, path string, logs []string, w io.Writer, logKeys ...*datakey.Key) (_ *restoration, err error) {
 	if _, err := LoadMembership(cfg.DataDir); !errors.Is(err, ErrNoCluster) && !halfRestored(cfg.DataDir) {
 		return nil, errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: restore into an empty data directory, or go on with what is there (conclave recover)", cfg.DataDir), err)
 	}
@@ -136,7 +146,7 @@ func openRestoration(cfg config.Config, path string, logs []string, w io.Writer)
 		return nil, fmt.Errorf("node %s, which wrote %s, is not in the custodians' roster: anybody could have made it, and nothing was restored; take a backup that another node wrote", r.saved.Node, path)
 	}
 	for _, log := range logs {
-		l, err := openLater(log, r.saved)
+		l, err := openLater(log, r.saved, logKeys)
 		if err != nil {
 			return nil, fmt.Errorf("--log %s: %w", log, err)
 		}

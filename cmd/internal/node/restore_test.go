@@ -24,7 +24,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
-	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/proof"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -95,10 +94,12 @@ func (w *world) restored(saved string, logs []string, complete bool) *fsm.State 
 	r, err := openRestoration(cfg, saved, logs, io.Discard)
 	w.must(err)
 	w.must(errors.Join(r.restore(files), r.close()))
-	s := &survivor{dir: cfg.DataDir, self: "n9", storage: raftStorage(cfg)}
+	t, err := token.Open(cfg, logger())
+	w.must(err)
+	s := &survivor{dir: cfg.DataDir, self: "n9", token: t, storage: raftStorage(cfg)}
 	w.must(s.open())
 	state := s.state()
-	w.must(errors.Join(s.close(), os.RemoveAll(cfg.DataDir)))
+	w.must(errors.Join(s.close(), t.Close(), os.RemoveAll(cfg.DataDir)))
 	return state
 }
 
@@ -215,7 +216,7 @@ func TestOldDisksAreOnlyRead(t *testing.T) {
 		for _, name := range []fsm.KeyName{"a", "b"} {
 			disks = append(disks, filepath.Join(w.dir, "disk-"+string(name)))
 			w.must(os.CopyFS(disks[len(disks)-1], os.DirFS(w.config("n1").DataDir)))
-			j, err := journal.Open(filepath.Join(disks[len(disks)-1], journalDir))
+			j, err := openLog(disks[len(disks)-1], first.rest.logs)
 			w.must(err)
 			state := first.replica.State()
 			_, events := fsm.Continue(state).ApplyAlone(state.Applied()+1, fsm.Entry{Command: fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"}, Actor: w.admin.ID, Time: fsm.TimeOf(time.Now())})

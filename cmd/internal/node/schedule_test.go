@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -90,6 +91,7 @@ func (w *world) epochs() (pass func(time.Duration), request func() fsm.RequestID
 func TestDatesOfAKey(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()
+		w.tune = func(c *cluster.Config) { c.EraseEvery = time.Second } // that clock does not jump with the days
 		first := w.unsealed(3)
 		class := standard(first)
 		class.Name, class.RotateEvery, class.OriginatorPeriod, class.RecipientPeriod = "quick", 10*time.Hour, 12*time.Hour, 20*time.Hour

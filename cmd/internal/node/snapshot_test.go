@@ -2,15 +2,18 @@ package node
 
 import (
 	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/journal"
 )
 
 // compacting makes raft forget its log quickly.
@@ -74,26 +77,38 @@ func TestAnInstalledSnapshotsEventsAreFetched(t *testing.T) {
 	})
 }
 
-// changeRecord turns one byte of the record that mentions a text, in the journal of a running node; done twice it is undone.
-func (w *world) changeRecord(id fsm.NodeID, text string) {
+// changeRecord turns one byte of the record that mentions a text, in the journal of a running node; done twice it is undone. It returns the record as it lies there now.
+func (w *world) changeRecord(id fsm.NodeID, text string) []byte {
 	w.t.Helper()
-	paths, err := filepath.Glob(filepath.Join(w.config(id).DataDir, journalDir, "*.seg"))
-	w.must(err)
-	for _, path := range paths {
+	const magic, header, hash = len("conclave journal 2\n") + 8, 16, 32
+	name := string(id) + " " + text
+	if _, known := w.changed[name]; !known { // once it is changed nobody can read it
+		records, err := w.node(id).journal.Read(0, 1<<20, 1<<30)
+		w.must(err)
+		i := slices.IndexFunc(records, func(r journal.Record) bool { return bytes.Contains(r.Data, []byte(text)) })
+		if i < 0 {
+			w.t.Fatalf("no record of %s mentions %q", id, text)
+		}
+		w.changed[name] = records[i].Leaf
+	}
+	for _, path := range w.glob(id, "*.seg") {
 		content, err := os.ReadFile(path)
 		w.must(err)
-		at := bytes.Index(content, []byte(text))
-		if at < 0 {
-			continue
+		for at := magic; at < len(content); {
+			data := content[at+header:][:binary.BigEndian.Uint32(content[at:])]
+			if binary.BigEndian.Uint64(content[at+4:]) == w.changed[name] {
+				data[40] ^= 1
+				f, err := os.OpenFile(path, os.O_WRONLY, 0)
+				w.must(err)
+				_, err = f.WriteAt(data, int64(at+header))
+				w.must(errors.Join(err, f.Close()))
+				return data
+			}
+			at += header + len(data) + hash
 		}
-		f, err := os.OpenFile(path, os.O_WRONLY, 0)
-		w.must(err)
-		_, err = f.WriteAt([]byte{content[at-1] ^ 1}, int64(at-1)) // before the text, so that it is found again
-		w.must(err)
-		w.must(f.Close())
-		return
 	}
-	w.t.Fatalf("no record of %s mentions %q", id, text)
+	w.t.Fatalf("%s has no leaf %d", id, w.changed[name])
+	return nil
 }
 
 // TestForgedRecordsAreNotFetched: what a peer offers must lead to the root that the replicated state commits to. Without a peer that

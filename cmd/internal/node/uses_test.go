@@ -118,7 +118,7 @@ func TestAnAnswerNamesWhatANodeLacks(t *testing.T) {
 		p := w.unsealed(1)
 		w.stop(p.id)
 		dir := filepath.Join(w.config(p.id).DataDir, usageDir)
-		l, err := usage.Open(usage.Config{Dir: dir, Node: string(p.id), Boot: "killed", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
+		l, err := usage.Open(usage.Config{Dir: dir, Key: p.rest.logs, Node: string(p.id), Boot: "killed", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
 		w.must(err)
 		ctx, end := context.WithCancel(w.ctx())
 		ended := make(chan error, 1)

@@ -23,7 +23,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -33,7 +32,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // world is a cluster in a bubble: the wiring of the program, over a network and a raft storage in memory, with real tokens and
@@ -59,9 +57,13 @@ type world struct {
 	disk       func(*os.File) error // makes usage logs durable; nil: an fsync
 	files      bool                 // raft's storage is in files, and the disk is looked at, as in the program
 
+	tokens  map[fsm.NodeID]func() (token.Token, error) // open a node's token in the place of its keystore
+	devices []fsm.NodeID                               // that have no keystore, and their keys already
+
 	storage map[fsm.NodeID]*cluster.Storage
 	copied  map[fsm.NodeID]string // data directories that are not the first of their nodes
 	cuts    map[[2]string]bool
+	changed map[string]uint64 // leaves, see changeRecord
 
 	mu    sync.Mutex
 	nodes map[fsm.NodeID]*process
@@ -81,7 +83,7 @@ func inWorld(t *testing.T, f func(w *world)) {
 		defer func() { lastMoment = time.Now().Add(time.Minute) }()
 		w := &world{
 			t: t, net: clustertest.NewNetwork(), gates: map[fsm.NodeID]*gate{}, dir: t.TempDir(), storage: map[fsm.NodeID]*cluster.Storage{},
-			copied: map[fsm.NodeID]string{}, cuts: map[[2]string]bool{}, nodes: map[fsm.NodeID]*process{},
+			copied: map[fsm.NodeID]string{}, cuts: map[[2]string]bool{}, changed: map[string]uint64{}, tokens: map[fsm.NodeID]func() (token.Token, error){}, nodes: map[fsm.NodeID]*process{},
 		}
 		w.net.SetLatency(time.Millisecond)
 		defer w.stopAll()
@@ -142,8 +144,13 @@ var pin = []byte("123456")
 // cheap keeps the derivation of the keystore's key out of what is measured here.
 var cheap = soft.Options{Argon2: soft.Argon2{Time: 1, MemoryKiB: 64, Threads: 1}}
 
-func (w *world) newToken(id fsm.NodeID) *soft.Token {
+func (w *world) newToken(id fsm.NodeID) token.Token {
 	w.t.Helper()
+	if slices.Contains(w.devices, id) {
+		opened, err := w.tokens[id]()
+		w.must(err)
+		return opened
+	}
 	dir := w.config(id).DataDir
 	w.must(os.MkdirAll(dir, 0o700))
 	file := filepath.Join(dir, token.SoftFile)
@@ -170,7 +177,7 @@ func (w *world) found(id fsm.NodeID) *process {
 	w.must(err)
 	w.admin = policy.Principal{ID: fsm.ActorOf(f.Membership.ClusterID, fsm.RoleAdministrator, "root"), Credential: members.CredentialOf(cert)}
 	w.adminTLS = tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
-	w.must(wholefile.Replace(filepath.Join(w.config(id).DataDir, foundingFile), store.WithSum(f.Entry)))
+	w.must(saveFounding(w.config(id).DataDir, token, f.Entry))
 	w.must(savePassing(w.config(id).DataDir, f.Authority))
 	w.must(saveMembership(w.config(id).DataDir, f.Membership))
 	w.must(token.Close())
@@ -207,7 +214,13 @@ func (w *world) launch(id fsm.NodeID, host *clustertest.Host) (_ *process, err e
 	if err := mendMembership(n.cfg.DataDir); err != nil {
 		return nil, err
 	}
-	if opened, err := soft.Open(filepath.Join(n.cfg.DataDir, token.SoftFile), pin, cheap); err != nil {
+	open := w.tokens[id]
+	if open == nil {
+		open = func() (token.Token, error) {
+			return soft.Open(filepath.Join(n.cfg.DataDir, token.SoftFile), pin, cheap)
+		}
+	}
+	if opened, err := open(); err != nil {
 		return nil, err
 	} else {
 		n.token = opened

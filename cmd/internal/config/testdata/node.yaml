@@ -87,7 +87,7 @@ log:
   # json or text. Default: json.
   format: json
 
-# Compaction of the replicated log. 0 or absent: the defaults, 8192, 10240 and 2m.
+# Compaction of the replicated log. 0 or absent: the defaults, 8192, 10240, 2m and 10m.
 snapshot:
   # Entries since the last snapshot that make a new one.
   threshold: 8192
@@ -95,6 +95,8 @@ snapshot:
   trailing_logs: 10240
   # How often it is looked whether a snapshot is due; at least 1s.
   interval: 2m
+  # The least time between two erasures of destroyed keys from this disk; 1s to 24h.
+  erase_every: 10m
 
 # The log of single uses of keys, on this node's own disk: DATA_DIR/usage.
 usage_log:

@@ -1,0 +1,173 @@
+// Package logkey is the key under which a node's lifecycle log and usage log are sealed. No destruction rolls it. There are three ways to it:
+//
+//   - The node's token gives it (Of). Nothing on the disk is needed, so no lost file can lose the logs.
+//   - A file holds it in clear (Save, Load), for whoever reads archives. An operator asks for that file; the node never keeps one.
+//   - The node keeps it sealed to the cluster's backup key (Deposit). So custodians open the logs of a node whose token is lost.
+package logkey
+
+import (
+	"bytes"
+	"crypto/ecdh"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"filippo.io/age"
+
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// Secret is a node's log key.
+type Secret struct {
+	hsm.Redacted
+	Bytes [datakey.Size]byte
+}
+
+// Key seals and opens records.
+func (s *Secret) Key() *datakey.Key { return datakey.New(s.Bytes) }
+
+// Wipe overwrites it. A Key that was made of it goes on working.
+func (s *Secret) Wipe() { clear(s.Bytes[:]) }
+
+// Of derives the key in a node's token: HKDF-SHA-256 of the agreement of the exchange key with its own public half. Only the private half can compute that, so unlike a key
+// that is sealed to the node, nobody can plant one that he knows. HPKE, the only other user of the exchange key, never shows a raw agreement.
+func Of(exchange ecdh.KeyExchanger) (*Secret, error) {
+	z, err := exchange.ECDH(exchange.PublicKey())
+	if err != nil {
+		return nil, fmt.Errorf("asking the token for the key of this node's logs: %w", err)
+	}
+	defer clear(z)
+	key, err := hkdf.Key(sha256.New, z, exchange.PublicKey().Bytes(), "conclave/v1/log-key", datakey.Size)
+	if err != nil {
+		return nil, err
+	}
+	return From(key)
+}
+
+// From takes the bytes of a key, and wipes them.
+func From(key []byte) (*Secret, error) {
+	defer clear(key)
+	if len(key) != datakey.Size {
+		return nil, fmt.Errorf("a log key has %d bytes, and this has %d", datakey.Size, len(key))
+	}
+	return &Secret{Bytes: [datakey.Size]byte(key)}, nil
+}
+
+// prefix begins the one line of a key's file.
+const prefix = "CONCLAVE-LOG-KEY-1 "
+
+// Save writes the key in clear to a new file that only its owner can read.
+func (s *Secret) Save(path string) error {
+	text := append(hex.AppendEncode(append(make([]byte, 0, 128), prefix...), s.Bytes[:]), '\n')
+	defer clear(text)
+	return wholefile.Create(path, text, 0o600)
+}
+
+// Load reads what Save wrote.
+func Load(path string) (*Secret, error) {
+	text, err := wholefile.ReadPrivate(path, 1<<10)
+	if err != nil {
+		return nil, fmt.Errorf("the log key: %w", err)
+	}
+	defer clear(text)
+	s, ok := parse(text)
+	if !ok {
+		return nil, fmt.Errorf("%s is no log key; a node's machine writes one: conclave log-key --config FILE --out FILE", path)
+	}
+	return s, nil
+}
+
+func parse(text []byte) (*Secret, bool) {
+	digits, ok := bytes.CutPrefix(bytes.TrimSpace(text), []byte(prefix))
+	key, err := hex.AppendDecode(nil, digits)
+	s, wrong := From(key)
+	return s, ok && err == nil && wrong == nil
+}
+
+// DepositFile lies beside the segments of each log.
+const DepositFile = "log-key.sealed"
+
+// maxDeposits bounds the file, in bytes: thousands of masters.
+const maxDeposits = 1 << 20
+
+// deposit is the key, sealed to one backup key.
+type deposit struct {
+	To     []byte        `json:"to"` // the public half of the backup key
+	Sealed []*age.Stanza `json:"sealed"`
+}
+
+// Deposits are a log key, sealed to each backup key that its node has known.
+type Deposits struct{ all []deposit }
+
+// ReadDeposits reads DepositFile in a folder.
+func ReadDeposits(dir string) (Deposits, error) {
+	path := filepath.Join(dir, DepositFile)
+	f, err := os.Open(path)
+	if err != nil {
+		return Deposits{}, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxDeposits))
+	if err != nil {
+		return Deposits{}, err
+	}
+	d, err := parseDeposits(text)
+	if err != nil {
+		return d, fmt.Errorf("%s is damaged: %w", path, err)
+	}
+	return d, nil
+}
+
+func parseDeposits(text []byte) (d Deposits, err error) {
+	if err := json.Unmarshal(text, &d.all); err != nil {
+		return Deposits{}, err
+	}
+	if slices.ContainsFunc(d.all, func(one deposit) bool { return slices.Contains(one.Sealed, nil) }) {
+		return Deposits{}, errors.New("a part of it is missing")
+	}
+	return d, nil
+}
+
+// Has reports whether the key is sealed to a backup key.
+func (d Deposits) Has(to ceremony.BackupRecipient) bool {
+	return slices.ContainsFunc(d.all, func(one deposit) bool { return bytes.Equal(one.To, to) })
+}
+
+// ErrNotDeposited: the node never knew the master that the custodians have opened, or its file was changed.
+var ErrNotDeposited = errors.New("its log key is not sealed to this backup's master; take a backup from a time when the node ran")
+
+// Open gives the key to whoever has a backup key.
+func (d Deposits) Open(with *ceremony.BackupIdentity) (*Secret, error) {
+	for _, one := range d.all {
+		if key, err := with.Unwrap(one.Sealed); err == nil {
+			return From(key)
+		}
+	}
+	return nil, ErrNotDeposited
+}
+
+// Deposit seals the key to a backup key, in the folder of a log. Deposits for earlier masters stay, because their backups do. One for the same master is replaced: the node cannot
+// open it, so it cannot tell whether it is still good.
+func (s *Secret) Deposit(dir string, to ceremony.BackupRecipient) error {
+	sealed, err := to.Wrap(s.Bytes[:])
+	if err != nil {
+		return err
+	}
+	d, _ := ReadDeposits(dir) // a file that cannot be read has nothing to keep
+	d.all = slices.DeleteFunc(d.all, func(one deposit) bool { return bytes.Equal(one.To, to) })
+	text, err := json.Marshal(append(d.all, deposit{To: to, Sealed: sealed}))
+	if err != nil {
+		return err
+	}
+	return wholefile.Replace(filepath.Join(dir, DepositFile), text)
+}
