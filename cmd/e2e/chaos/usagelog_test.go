@@ -3,11 +3,13 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -132,12 +134,17 @@ func TestAMissingRecordIsFound(t *testing.T) {
 
 // TestAPlantedHoleIsFound: a record taken out of the file, with the chain whole in front of it and behind it.
 func TestAPlantedHoleIsFound(t *testing.T) {
+	// The file has a header, the link, the start, and then the uses. Each record has 16 bytes before its data and 32 behind.
+	begins := func(b []byte, record int) int {
+		at := bytes.IndexByte(b, '\n') + 1 + 8
+		for range record {
+			at += 16 + int(binary.BigEndian.Uint32(b[at:])) + 32
+		}
+		return at
+	}
 	for name, harm := range map[string]func([]byte) []byte{
-		"taken out": func(b []byte) []byte {
-			at, end := bytes.Index(b, []byte("chaos-2")), bytes.Index(b, []byte("chaos-3"))
-			return append(bytes.Clone(b[:at-100]), b[end-100:]...)
-		},
-		"edited": func(b []byte) []byte { return bytes.Replace(b, []byte("chaos-2"), []byte("chaos-9"), 1) },
+		"taken out": func(b []byte) []byte { return slices.Delete(b, begins(b, 3), begins(b, 4)) },
+		"edited":    func(b []byte) []byte { b[begins(b, 3)+100] ^= 1; return b },
 	} {
 		p := play(t)
 		var entries []usage.Entry
