@@ -255,6 +255,7 @@ func (c RetireMaster) apply(x *execution) error {
 	next := *r
 	next.Former, next.Retired, next.Destruction.BegunAt = nil, x.index, x.state.now
 	next.put(x)
+	x.state.cluster.ErasedAt = x.index // also a node that is away erases its disk before it serves
 	x.emit(Event{Subject: clusterSubject, Detail: fmt.Sprintf("generation=%d backup=%x backup_index=%d", r.From, c.Backup, c.Index)})
 	return nil
 }

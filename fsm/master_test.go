@@ -223,6 +223,7 @@ func TestRotationOfTheMaster(t *testing.T) {
 	s.at(fsm.StepRewrap, 2)
 	second := rewrap("n1", 2, "a")
 	second.Versions[0].Blob = []byte("garbage")
+	second.Signature = sign("master", second.Message())
 	s.must(second)
 	if a := s.key("a"); a.Revision != revision || string(a.Versions[0].Blob) != "new blob of a" {
 		t.Errorf("rewrapped twice: %+v", a)
@@ -241,14 +242,14 @@ func TestRotationOfTheMaster(t *testing.T) {
 	s.expect(fsm.CodeConflict, early)
 	s.expect(fsm.CodeConflict, fsm.RetireMaster{Generation: 2, Backup: [32]byte{1}, Index: s.index})
 	receipt := func(n fsm.NodeID) fsm.RecordRetirement {
-		return fsm.RecordRetirement{Node: n, Boot: "b", Generation: 1, Erasure: anErasure}
+		return fsm.RecordRetirement{Node: n, Boot: "b", Generation: 1, Erasure: fsm.ErasureFile}
 	}
 	s.must(receipt("n1")) // before the order it counts for nothing
 	for range 2 {
 		s.must(fsm.RetireMaster{Generation: 1, Backup: [32]byte{1}, Index: s.index})
 	}
 	s.expect(fsm.CodeInvalid, fsm.RecordRetirement{Node: "n1", Boot: "b", Generation: 1, Erasure: "some"})
-	s.expect(fsm.CodeInvalid, fsm.RecordRetirement{Node: "n1", Generation: 1, Erasure: anErasure})
+	s.expect(fsm.CodeInvalid, fsm.RecordRetirement{Node: "n1", Generation: 1, Erasure: fsm.ErasureFile})
 	s.must(receipt("n2"))
 	s.must(receipt("n2"))
 	s.must(fsm.RemoveNode{Node: "n3"})
@@ -266,8 +267,6 @@ func TestRotationOfTheMaster(t *testing.T) {
 	s.redeal(s.change(true, 2, "ada", "bo"))
 	s.at(fsm.StepUnseal, 4)
 }
-
-const anErasure = fsm.ErasureState
 
 // An approval is of what a key is, and not of how it is wrapped.
 func TestARewrapOutdatesNoRequest(t *testing.T) {

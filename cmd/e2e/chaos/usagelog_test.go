@@ -3,15 +3,19 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -28,6 +32,9 @@ type played struct {
 
 func play(t *testing.T) *played {
 	p := &played{t: t, n: &node{id: "m1", dir: t.TempDir()}, began: time.Now(), lives: lives{}}
+	if err := new(logkey.Secret).Save(p.n.logKey()); err != nil {
+		t.Fatal(err)
+	}
 	for _, e := range []*vaultpb.Event{
 		{Index: 2, Action: "certificate.issue", SubjectId: "s1", To: "valid"}, {Index: 5, Action: "key.create", SubjectId: "k", Version: 1, To: "pre-active"},
 		{Index: 5, Action: "key.activate", SubjectId: "k", Version: 1, To: "active"}, {Index: 20, Action: "key.suspend", SubjectId: "k", Version: 1, To: "suspended"},
@@ -44,7 +51,7 @@ func (p *played) dir() string { return filepath.Join(p.n.dir, "data", "usage") }
 // write makes a usage log with these entries.
 func (p *played) write(dir string, entries ...usage.Entry) {
 	p.t.Helper()
-	l, err := usage.Open(usage.Config{Dir: dir, Node: "m1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
+	l, err := usage.Open(usage.Config{Dir: dir, Key: datakey.New([datakey.Size]byte{}), Node: "m1", Boot: "b", Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -127,12 +134,17 @@ func TestAMissingRecordIsFound(t *testing.T) {
 
 // TestAPlantedHoleIsFound: a record taken out of the file, with the chain whole in front of it and behind it.
 func TestAPlantedHoleIsFound(t *testing.T) {
+	// The file has a header, the link, the start, and then the uses. Each record has 16 bytes before its data and 32 behind.
+	begins := func(b []byte, record int) int {
+		at := bytes.IndexByte(b, '\n') + 1 + 8
+		for range record {
+			at += 16 + int(binary.BigEndian.Uint32(b[at:])) + 32
+		}
+		return at
+	}
 	for name, harm := range map[string]func([]byte) []byte{
-		"taken out": func(b []byte) []byte {
-			at, end := bytes.Index(b, []byte("chaos-2")), bytes.Index(b, []byte("chaos-3"))
-			return append(bytes.Clone(b[:at-100]), b[end-100:]...)
-		},
-		"edited": func(b []byte) []byte { return bytes.Replace(b, []byte("chaos-2"), []byte("chaos-9"), 1) },
+		"taken out": func(b []byte) []byte { return slices.Delete(b, begins(b, 3), begins(b, 4)) },
+		"edited":    func(b []byte) []byte { b[begins(b, 3)+100] ^= 1; return b },
 	} {
 		p := play(t)
 		var entries []usage.Entry

@@ -245,26 +245,26 @@ func (w *world) killsDuring(entries uint64, c custody.Change) (killed bool) {
 	return killed
 }
 
-// faulty is a token that spoils one key when it rewraps it, or rewraps none.
-type faulty struct {
+// sticky is a token that spoils one key when it rewraps it, or rewraps none.
+type sticky struct {
 	hsm.Token
 	stuck *atomic.Value // id of the key that it cannot rewrap
 }
 
-type faultyRewrapping struct {
+type stickyRewrapping struct {
 	hsm.Rewrapping
-	faulty
+	sticky
 }
 
-func (s faulty) BeginRewrap(ctx context.Context, from, to *hsm.Master) (hsm.Rewrapping, error) {
+func (s sticky) BeginRewrap(ctx context.Context, from, to *hsm.Master) (hsm.Rewrapping, error) {
 	if s.stuck.Load() == "all" {
 		return nil, hsm.ErrDevice
 	}
 	r, err := s.Token.(hsm.Rewrapper).BeginRewrap(ctx, from, to)
-	return faultyRewrapping{r, s}, err
+	return stickyRewrapping{r, s}, err
 }
 
-func (s faultyRewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedKey, error) {
+func (s stickyRewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedKey, error) {
 	w, err := s.Rewrapping.Rewrap(ctx, k)
 	if err == nil && s.stuck.Load() == k.Binding.KeyID {
 		w.Blob[0] ^= 1
@@ -276,7 +276,7 @@ func (s faultyRewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.Wra
 func (w *world) halfway() (same func(*process), mend func()) {
 	w.t.Helper()
 	stuck := new(atomic.Value)
-	w.alter = func(p *process, c *vault.Config) { c.Token = faulty{p.token, stuck} }
+	w.alter = func(p *process, c *vault.Config) { c.Token = sticky{p.token, stuck} }
 	w.create(w.unsealed(3), "k", hsm.ECDSAP256)
 	same = w.stock(20)
 	k, _ := w.node("n1").replica.State().Key("k")
@@ -388,7 +388,7 @@ func TestHSMsThatCannotRewrapServeOn(t *testing.T) {
 	inWorld(t, func(w *world) {
 		stuck := new(atomic.Value)
 		stuck.Store("all")
-		w.alter = func(p *process, c *vault.Config) { c.Token = faulty{p.token, stuck} }
+		w.alter = func(p *process, c *vault.Config) { c.Token = sticky{p.token, stuck} }
 		w.withPeers(3)
 		if err := w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...); err == nil || !strings.Contains(err.Error(), "cannot rewrap") {
 			t.Errorf("%v", err)
