@@ -37,7 +37,7 @@ func run() int {
 		},
 		Commands: func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
-				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), node.LogKeyCommand(), dev.Command(), token.Command(env, node.Running), bench.Command(env),
+				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), node.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), token.Command(env, node.Running), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
 				doctor.Command(env), backups.Command(env),
 			}

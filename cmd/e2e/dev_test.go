@@ -202,7 +202,7 @@ func killed(t *testing.T, d *devCluster) {
 
 // interruptions are moments of forming at which dev is killed, in their order.
 var interruptions = []string{
-	"[1/9]", "[2/9]", "[3/9]", "[4/9]", "[5/9]", "bob agreed", "carol sent its contribution", "alice verified and stored",
+	"[1/9]", "[2/9]", "[3/9]", "[4/9]", "[5/9]", "bob agreed", "carol sent the contribution", "alice verified and stored",
 	"[6/9]", "alice: node n2 accepted", "[7/9]", "[8/9]", "[9/9]",
 }
 

@@ -31,7 +31,7 @@ func newTroupe(t *testing.T, c *devCluster) *troupe {
 	if len(custodians) == 0 {
 		t.Fatal("the custodian alice has no file")
 	}
-	p.words["alice.key"] = custodians[0]
+	p.words["alice.identity"] = custodians[0]
 	p.write("message", "pay 5 euros")
 	return p
 }

@@ -49,7 +49,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	c.admin = c.admin.at(c.addresses()...)
 	sign := book.next("ceremony roster")
 	for _, name := range []string{"alice", "bob"} {
-		c.admin.ok(t, swap(sign, "alice.key", c.custodian(name))...)
+		c.admin.ok(t, swap(sign, "alice.identity", c.custodian(name))...)
 	}
 	eventually(t, 30*time.Second, "the cluster makes another authority", func() error {
 		if now := c.admin.field(t, "key", "pki", "authority"); now == before {

@@ -199,7 +199,7 @@ func (c *ownCluster) asOnThePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, who := range []string{"alice", "bob"} {
-		if err := os.Symlink(c.custodian(who), filepath.Join(c.admin.dir, who+".key")); err != nil {
+		if err := os.Symlink(c.custodian(who), filepath.Join(c.admin.dir, who+".identity")); err != nil {
 			t.Fatal(err)
 		}
 	}

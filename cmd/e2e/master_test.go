@@ -22,7 +22,7 @@ import (
 func TestTheMastersOwnLife(t *testing.T) {
 	t.Parallel()
 	l := life{T: t, ownCluster: own(t, "", 1)}
-	l.files = []string{"alice.key", l.custodian("alice"), "bob.key", l.custodian("bob"), "carol.key", l.custodian("carol"), "dave.key", l.custodian("dave"), "bob-new.key", l.custodian("bob-new")}
+	l.files = []string{"alice.identity", l.custodian("alice"), "bob.identity", l.custodian("bob"), "carol.identity", l.custodian("carol"), "dave.identity", l.custodian("dave"), "new/bob.identity", l.custodian("bob-new")}
 	message := l.secret(t, "message", "pay 5 euros")
 	for _, algorithm := range []string{"aes-256-gcm", "hmac-sha256", "ecdsa-p256", "ecdsa-secp256k1", "rsa-2048"} {
 		l.admin.ok(t, "key", "create", algorithm, "--algorithm", algorithm)
@@ -89,15 +89,15 @@ func (l life) restarts() {
 	b.done()
 }
 
-var ceremonyFingerprint = regexp.MustCompile(`(?m)^  ([0-9a-f-]{39})\n  ([0-9a-f-]{39})$`)
+var ceremonyWords = regexp.MustCompile(`(?m)^  ((?:[a-z]+ ){7}[a-z]+)\r?\n  ((?:[a-z]+ ){7}[a-z]+)\r?$`)
 
-// together has the first command begin a ceremony, and then runs all side by side, each with the fingerprint that the first has read out.
+// together has the first command begin a ceremony, and then runs all side by side, each with the words that the first has read out.
 func (l life) together(commands ...[]string) {
 	l.Helper()
 	begun := l.admin.ok(l, append(slices.Clone(commands[0]), "--no-wait")...)
-	shown := ceremonyFingerprint.FindStringSubmatch(begun.errors)
+	shown := ceremonyWords.FindStringSubmatch(begun.errors)
 	if shown == nil {
-		l.Fatalf("no fingerprint: %s", begun)
+		l.Fatalf("no words: %s", begun)
 	}
 	outcomes := make([]outcome, len(commands))
 	var all sync.WaitGroup
@@ -106,7 +106,7 @@ func (l life) together(commands ...[]string) {
 			args = append(args, l.as("carol")[2:]...)
 		}
 		all.Go(func() {
-			outcomes[i] = l.admin.at(l.nodes[i%len(l.nodes)].api).run(l, append(args, "--roster", shown[1]+shown[2])...)
+			outcomes[i] = l.admin.at(l.nodes[i%len(l.nodes)].api).run(l, append(args, "--roster", shown[1]+" "+shown[2])...)
 		})
 	}
 	all.Wait()
@@ -140,10 +140,16 @@ func (l life) changesCustodians() {
 	b := manual(l.T, "custodians.md")
 	next := func(begins string) []string { return b.next(begins, l.files...) }
 	const change = "ceremony change-custodians"
-	l.admin.ok(l, next("custodian new")...)
+	l.admin.dir = l.TempDir()
+	comes := func(name, file, as string) {
+		l.admin.ok(l, next("ceremony invite")...)
+		l.admin.ok(l, append(next("custodian accept"), declares(name)...)...)
+		move(l.T, filepath.Join(l.admin.dir, file), l.custodian(as))
+	}
+	comes("dave", "dave.identity", "dave")
 	l.together(next(change), next(change), next(change))
 	l.admin.ok(l, append(next("ceremony forget"), "--backups-replaced")...)
-	l.admin.ok(l, next("custodian new")...)
+	comes("bob", "new/bob.identity", "bob-new")
 	l.together(next(change), append(strings.Fields(change), l.as("alice")...), append(strings.Fields(change), l.as("dave")...))
 	l.admin.ok(l, append(next("custodian passphrase"), "--new-passphrase-file", filepath.Join(l.secrets, "carol.pass"))...)
 	if o := l.admin.ok(l, next("ceremony drill")...); o.has("dave") != nil {

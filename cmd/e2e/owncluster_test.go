@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -213,24 +214,37 @@ func (c *cluster) as(name string) []string {
 	return args
 }
 
+// declares are the flags with which a custodian says who he is.
+func declares(name string) []string {
+	return []string{"--person", name + " Example", "--organisation", "Example Ltd", "--superior", "nobody"}
+}
+
+func move(t *testing.T, from, to string) {
+	t.Helper()
+	if err := os.Rename(from, to); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // genesis opens the ceremony, and runs each custodian's part as a process of its own, side by side, each with another node.
 func (c *ownCluster) genesis(t *testing.T) {
 	t.Helper()
 	c.secret(t, "carol.pass", carolsPhrase)
-	var files []string // the page's, and where they are
+	desk := c.admin
+	desk.dir = t.TempDir()
+	desk.ok(t, says(t, howToBegin, "ceremony invite")...)
 	for _, name := range custodians {
-		args := says(t, howToBegin, "custodian new", "alice.key", c.custodian(name), "alice", name)
-		c.admin.ok(t, append(args, c.as(name)[2:]...)...)
+		desk.ok(t, slices.Concat(says(t, howToBegin, "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
+		move(t, filepath.Join(desk.dir, name+".identity"), c.custodian(name))
 		mode(t, c.custodian(name), 0o600)
-		files = append(files, name+".key", c.custodian(name))
 	}
-	c.admin.ok(t, says(t, howToBegin, "ceremony generate --threshold", files...)...)
+	desk.ok(t, says(t, howToBegin, "ceremony generate --threshold")...)
 	roster := c.admin.field(t, "roster_sha256", "ceremony", "status") // as they would read it to each other
 	outcomes := make([]outcome, len(custodians))
 	var parts sync.WaitGroup
 	for i, name := range custodians {
 		parts.Go(func() {
-			args := says(t, howToBegin, "ceremony generate --identity", "alice.key", c.custodian(name))
+			args := says(t, howToBegin, "ceremony generate --identity", "alice.identity", c.custodian(name))
 			args = append(args, "--roster", roster)
 			outcomes[i] = c.admin.at(c.nodes[i%len(c.nodes)].api).run(t, append(args, c.as(name)[2:]...)...)
 		})
@@ -248,7 +262,7 @@ func (c *ownCluster) unseal(t *testing.T, names ...string) {
 	t.Helper()
 	for i, name := range names {
 		entry := c.nodes[(i+1)%len(c.nodes)]
-		args := says(t, "unseal.md", "ceremony unseal", "alice.key", c.custodian(name))
+		args := says(t, "unseal.md", "unseal", "alice.identity", c.custodian(name))
 		c.admin.at(entry.api).ok(t, append(args, c.as(name)[2:]...)...)
 	}
 }

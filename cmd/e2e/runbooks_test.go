@@ -185,7 +185,7 @@ func (c *ownCluster) joinsAnew(t *testing.T, n *member, b *runbook) {
 	b.done()
 	for _, command := range [][]string{append(admit, "--key", shown), unseal} {
 		for _, name := range []string{"alice", "bob"} {
-			c.admin.ok(t, swap(command, "alice.key", c.custodian(name))...)
+			c.admin.ok(t, swap(command, "alice.identity", c.custodian(name))...)
 		}
 	}
 	c.back(t) // it votes, as custodians have signed for it

@@ -160,7 +160,7 @@ func (k *Keeper) obeySeal(s *fsm.State) {
 		if !ordered && !replaced && !outdated || !k.unsealedAt.CompareAndSwap(at, 0) {
 			return // somebody else did, or it has the new master by now
 		}
-		if ordered || replaced {
+		if replaced && !ordered { // an order has ended its ceremony, and forgetShares sees that; shares may have come for the next one already
 			k.gathering.reset("")
 		}
 		k.loss.Store(nil)

@@ -187,11 +187,24 @@ func (e *Env) Dial(context.Context) (grpc.ClientConnInterface, error) {
 	return c, nil
 }
 
+// Invited is a custodian's key that may know where its cluster is: its addresses, and its authority's certificate in PEM. Flags and environment come first.
+type Invited interface {
+	Cluster() (addresses []string, authority []byte)
+}
+
 // DialAs is Dial as a custodian, by the signing key that the cluster knows. Whatever certificate the environment names is not looked at.
 // Who follows the cluster's rosters needs no authority: whatever he gives or signs rests on signatures of its nodes and custodians. So no lost or replaced authority keeps
 // custodians from unsealing.
 func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, follows func(clusterID string) bool) (grpc.ClientConnInterface, error) {
 	cfg, err := e.configOf("", "")
+	if known, ok := key.(Invited); ok && e.setting(e.flags.caCert, "CONCLAVE_CACERT") == "" {
+		if addresses, authority := known.Cluster(); authority != nil {
+			cfg.CACert, err = authority, nil
+			if len(cfg.Addresses) == 0 {
+				cfg.Addresses = addresses
+			}
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -354,6 +367,25 @@ func (e *Env) Prompt(ctx context.Context, question string) ([]byte, error) {
 	}
 	return terminal.Secret(ctx, strings.TrimSuffix(wrapped(printableLines(question), columns(e.deps.Stderr)), "\n"))
 }
+
+// Ask is Prompt for an answer that may be seen.
+func (e *Env) Ask(ctx context.Context, question string) (string, error) {
+	if e.loud == nil {
+		e.loud = terminal.Quiet()
+	}
+	return terminal.Line(ctx, strings.TrimSuffix(wrapped(printableLines(question), columns(e.deps.Stderr)), "\n")+": ")
+}
+
+// Fit breaks a text between words where w ends, if that is a terminal. The text has no line break at its end, and gets none.
+func Fit(w io.Writer, text string) string {
+	if f, ok := w.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) {
+		return text
+	}
+	return strings.TrimSuffix(wrapped(text, columns(w)), "\n")
+}
+
+// Rows is how many a text takes on a terminal of 80 columns.
+func Rows(text string) int { return strings.Count(wrapped(text, 80), "\n") }
 
 // bound gives the command the time that --timeout allows. Without the flag only its calls are bounded, each by itself: many a command
 // waits for people, or for events, or reads a log of any length.

@@ -138,7 +138,7 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 		if err := k.question("The fingerprint of node %s in the request is%sDoes its machine itself show the same?", node, spoken(mark)); err != nil {
 			return err
 		}
-	case !isFingerprint(k.Fingerprint, mark):
+	case !ceremony.IsFingerprint(k.Fingerprint, mark):
 		return fmt.Errorf("%w: the request is of a node with the fingerprint %s, and not %s: nothing was signed", ErrShown, mark.Spoken("-"), k.Fingerprint)
 	}
 	switch {

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -324,7 +325,7 @@ func holdAppointment(ctx context.Context, env Env, f *appointFlags) error {
 		return nil
 	}}
 	if f.fingerprint != "" {
-		if shown := fsm.Fingerprint(who.Key); !isFingerprint(f.fingerprint, shown) {
+		if shown := fsm.Fingerprint(who.Key); !ceremony.IsFingerprint(f.fingerprint, shown) {
 			return fmt.Errorf("%w: the key in %s has the SHA-256 %s, not %s as you gave it", ErrShown, f.request, shown.Spoken("-"), f.fingerprint)
 		}
 		o.Script = true

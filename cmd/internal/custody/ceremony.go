@@ -27,7 +27,9 @@ func CeremonyCommand(env Env, more ...*cobra.Command) *cobra.Command {
 		Long:       `Custodians take part with their identity file; they need no certificate. An administrator opens the ceremony that makes the master key.`,
 		SuggestFor: []string{"operator"}, // Vault's word
 	}
-	cmd.AddCommand(genesisCommand(env), UnsealCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
+	env = withBatch(env, cmd)
+	cmd.AddCommand(inviteCommand(env), minutesCommand(env), verifyMinutesCommand(env))
+	cmd.AddCommand(genesisCommand(env), unsealCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
 	cmd.AddCommand(append(more, changeCustodiansCommand(env), rotateMasterCommand(env), drillCommand(env), forgetCommand(env))...)
 	return cmd
 }
@@ -59,7 +61,7 @@ func (f *identityFlags) open(env Env) (holders []*Holder, wipe func(), err error
 		harden.Holder(env.Stderr())
 	}
 	for _, path = range f.files {
-		h, err := OpenHolder(path, ask)
+		h, err := f.phrase.open(env, path, ask)
 		if err != nil {
 			return holders, wipe, err
 		}
@@ -91,21 +93,6 @@ func (f *identityFlags) takePart(ctx context.Context, env Env, do func(vaultpb.C
 	return do(api, holders)
 }
 
-// Texts at the end of a ceremony say in few lines what was done, and what comes next. The minutes have the rest.
-
-// afterGenesis is for who opened the ceremony (identities is empty), or took part in it.
-func afterGenesis(c *vaultpb.Ceremony, identities []string) string {
-	r := rosterOf(c.GetRoster())
-	if c.GetPhase() != string(fsm.PhaseDone) {
-		return fmt.Sprintf("The ceremony is open until %s. Next, %s take part, all at the same time and each on an own machine, with ca.crt and the addresses of your nodes:\n\n"+
-			"  export CONCLAVE_ADDR=HOST:PORT,… CONCLAVE_CACERT=ca.crt\n  conclave ceremony generate --identity FILE\n\nEach of them must see this fingerprint:%s",
-			c.GetExpiresAt().AsTime().Format("15:04 MST"), custodianNames(r), strings.TrimSuffix(spoken(fsm.RosterHash(r)), "\n"))
-	}
-	return fmt.Sprintf("The master key is made. Each of %s has a share, and any %d of them open the cluster.\n\n"+
-		"Yours is in %s since now: copy that file to where you keep things for years. Copies from before the ceremony have no share.\n\nNext, %[2]d custodians open the cluster:\n\n  conclave ceremony unseal --identity %[4]s\n",
-		custodianNames(r), r.Threshold, strings.Join(identities, " and "), strings.Join(identities, " --identity "))
-}
-
 func afterRoster(c *vaultpb.Ceremony, change RosterChange, identity string) string {
 	r := rosterOf(c.GetRoster())
 	if c.GetPhase() != string(fsm.PhaseDone) {
@@ -125,19 +112,16 @@ func progress(env Env) Progress {
 	return func(text string) { warn(env.Stderr(), "%s", text) }
 }
 
-func dial(ctx context.Context, env Env) (vaultpb.CeremoniesClient, error) {
-	conn, err := env.Dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return vaultpb.NewCeremoniesClient(conn), nil
-}
-
 // dialAs connects as the first of the custodians who take part here, or, if there is none, as whom the environment says. Which of them is on the
 // line does not matter: each signs for itself.
 func dialAs(ctx context.Context, env Env, holders []*Holder) (vaultpb.CeremoniesClient, error) {
+	conn, err := connect(ctx, env, holders)
+	return vaultpb.NewCeremoniesClient(conn), err
+}
+
+func connect(ctx context.Context, env Env, holders []*Holder) (grpc.ClientConnInterface, error) {
 	if len(holders) == 0 {
-		return dial(ctx, env)
+		return env.Dial(ctx)
 	}
 	conn, err := env.DialAs(ctx, string(holders[0].Name()), signer{holders[0]}, func(clusterID string) bool {
 		return !slices.ContainsFunc(holders, func(h *Holder) bool { _, pinned := h.Pinned(clusterID); return !pinned })
@@ -145,7 +129,7 @@ func dialAs(ctx context.Context, env Env, holders []*Holder) (vaultpb.Ceremonies
 	if err != nil {
 		return nil, err
 	}
-	return vaultpb.NewCeremoniesClient(custodianConn{conn, holders[0]}), nil
+	return custodianConn{conn, holders[0]}, nil
 }
 
 // custodianConn says who it is that the cluster does not know, and by what it would.
@@ -158,109 +142,17 @@ type custodianConn struct {
 func (c custodianConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	err := c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 	if node := kind.Metadata(err)[kind.MetaNode]; status.Code(err) == codes.Unauthenticated && node != "" { // else this program did not accept the node
-		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s, neither from the roster in force nor from an open ceremony. The others may have replaced this identity. If a ceremony is open, somebody else's card may stand there under this name: tell the other custodians to say no", c.holder.Name()),
-			map[string]string{kind.MetaNode: node, kind.MetaTry: "conclave custodian show FILE   (which cluster the identity is for; then look at CONCLAVE_ADDR and CONCLAVE_CACERT, or ask an administrator whether the ceremony is open)"})
+		why := "no ceremony with this card is open yet"
+		if len(c.holder.Pins()) > 0 {
+			why = "the others may have replaced this identity"
+		}
+		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s: %s. If the others have a ceremony on their screens, somebody else's card may stand there under this name: tell them to say no", c.holder.Name(), why),
+			map[string]string{kind.MetaNode: node, kind.MetaTry: "ask whoever opens the ceremony whether it is open, and run this command again; conclave custodian show FILE says which cluster the identity is for"})
 	}
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline {
 		return advised(err, "ask who runs the nodes: more than half of them must run, and reach each other; then the same command again")
 	}
 	return err
-}
-
-type genesisFlags struct {
-	identityFlags
-	threshold  uint32
-	custodians []string
-	ttl        time.Duration
-	roster     string
-}
-
-func genesisCommand(env Env) *cobra.Command {
-	var f genesisFlags
-	cmd := &cobra.Command{
-		Use: "generate [--threshold K --custodian PUBFILE…] [--identity FILE…]", Aliases: []string{"genesis"},
-		Short: "Make the master key, and give each custodian a share of it",
-		Long: `An administrator opens the ceremony with --threshold and --custodian. Then every custodian takes part with --identity, each on a machine of his own and all at the same time. The program adds randomness to the key, verifies the share, and stores it in the identity file.
-
-Choose more people than the threshold: a lost share can be replaced only while as many as the threshold are left.
-
-Before anything is signed you are asked whether the custodians are the right people, and all see the same fingerprint. In scripts, give it with --roster.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.check(); err != nil {
-				return err
-			}
-			held, err := holdGenesis(cmd, env, &f)
-			if err != nil {
-				return err
-			}
-			return env.PrintText(newCeremonyView(held), afterGenesis(held, f.files))
-		},
-	}
-	cmd.Flags().Uint32Var(&f.threshold, "threshold", 0, "open the ceremony: how many custodians unseal")
-	cmd.Flags().StringArrayVar(&f.custodians, "custodian", nil, "public card `file` of a custodian (repeatable)")
-	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "how long the ceremony stays open (0: 1 hour)")
-	cmd.Flags().StringVar(&f.roster, "roster", "", "`fingerprint` that the roster must have")
-	f.register(cmd)
-	return cmd
-}
-
-func (f *genesisFlags) check() error {
-	switch {
-	case f.threshold == 0 && len(f.files) == 0:
-		return badUsage("give --threshold and --custodian to open the ceremony, --identity to take part, or both")
-	case (f.threshold > 0) != (len(f.custodians) > 0):
-		return badUsage("--threshold and --custodian go together")
-	case int(f.threshold) > len(f.custodians):
-		return badUsage("a threshold of %d cannot be met by %d custodians", f.threshold, len(f.custodians))
-	case f.ttl < 0:
-		return badUsage("--ttl must not be negative")
-	}
-	return nil
-}
-
-func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (*vaultpb.Ceremony, error) {
-	ctx := cmd.Context()
-	cards, err := readCards(f.custodians)
-	if err != nil {
-		return nil, err
-	}
-	holders, wipe, err := f.open(env)
-	defer wipe()
-	if err != nil {
-		return nil, err
-	}
-	var held *vaultpb.Ceremony
-	if f.threshold > 0 {
-		api, err := dial(ctx, env)
-		if err != nil {
-			return nil, err
-		}
-		if held, err = StartGenesis(ctx, api, f.threshold, cards, f.ttl); err != nil {
-			return nil, err
-		}
-		progress(env).sayf("ceremony %s is open", held.GetId())
-		if int(f.threshold) == len(cards) {
-			warn(env.Stderr(), "warning: all %d custodians will be needed, so one lost identity file loses every key for good; better end this ceremony, and open one with more custodians than the threshold", len(cards))
-		}
-	}
-	if len(holders) == 0 {
-		return held, nil
-	}
-	api, err := dialAs(ctx, env, holders)
-	if err != nil {
-		return nil, err
-	}
-	o := Options{Roster: f.roster}
-	if interactive(cmd) || f.threshold == 0 { // who opens it knows whom he chose
-		o.Confirm = func(ctx context.Context, question string) error {
-			if err := confirm(env)(ctx, question); err != nil {
-				return fmt.Errorf("%w; in scripts: --roster", err)
-			}
-			return nil
-		}
-	}
-	return Genesis(ctx, api, holders, o, progress(env))
 }
 
 func readCards(paths []string) ([]fsm.Custodian, error) {
@@ -296,6 +188,13 @@ const unsealTime = time.Minute
 
 // UnsealCommand is "conclave unseal": "conclave ceremony unseal" by the name that people try first.
 func UnsealCommand(env Env) *cobra.Command {
+	flags := &cobra.Command{}
+	cmd := unsealCommand(withBatch(env, flags))
+	cmd.Flags().AddFlagSet(flags.PersistentFlags())
+	return cmd
+}
+
+func unsealCommand(env Env) *cobra.Command {
 	var f memberFlags
 	cmd := &cobra.Command{
 		Use:   "unseal --identity FILE…",

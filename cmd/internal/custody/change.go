@@ -25,6 +25,7 @@ type Change struct {
 	Remove    []string
 	Threshold uint32 // 0: as it is
 	TTL       time.Duration
+	Exception string // see fsm.Roster
 }
 
 func (c Change) purpose() fsm.Purpose {
@@ -60,7 +61,7 @@ func (c Change) of(r fsm.Roster) (all []fsm.Custodian, threshold uint32, err err
 // leadsTo reports whether a ceremony does what was asked for here, to the roster before it.
 func (c Change) leadsTo(before fsm.Roster, shown fsm.Ceremony) bool {
 	all, threshold, err := c.of(before)
-	return err == nil && shown.Motive == c.Reason && shown.Roster.Threshold == threshold && slices.EqualFunc(all, shown.Roster.Custodians, fsm.Custodian.Equal)
+	return err == nil && shown.Motive == c.Reason && shown.Roster.Exception == c.Exception && shown.Roster.Threshold == threshold && slices.EqualFunc(all, shown.Roster.Custodians, fsm.Custodian.Equal)
 }
 
 // Changed is where a change stands when this program has done its part.
@@ -203,6 +204,7 @@ func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 	}
 	in := &vaultpb.StartChangeRequest{
 		RequestId: newRequestID(), Threshold: threshold, Custodians: each(all, custodianMessage), NewMaster: f.change.NewMaster, Reason: f.change.Reason, Ttl: durationpb.New(f.change.TTL),
+		Exception: f.change.Exception,
 	}
 	reply, err := persist(ctx, f.talk, f.api.StartChange, in)
 	if err != nil {
@@ -218,10 +220,10 @@ func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 // follows checks that the next roster changes nothing but custodians and master, and that the dealing node may be given shares.
 func (f *changeFlow) follows() error {
 	c, s := f.first, f.before
-	meant := s.current().Next(fsm.StartChange{ID: c.ID, Custodians: c.Roster.Custodians, Threshold: c.Roster.Threshold, NewMaster: f.change.NewMaster},
+	meant := s.current().Next(fsm.StartChange{ID: c.ID, Custodians: c.Roster.Custodians, Threshold: c.Roster.Threshold, NewMaster: f.change.NewMaster, Exception: c.Roster.Exception},
 		func(n fsm.RosterNode) bool { return s.stays(n) })
-	if err := fsm.ValidRoster(c.Roster); err != nil { // people read its names to each other
-		return fmt.Errorf("%w: %w", ErrShown, err)
+	if err := f.vetted(c.Roster); err != nil {
+		return err
 	}
 	switch {
 	case c.Purpose != f.change.purpose() || c.ID == "" || fsm.RosterHash(meant) != fsm.RosterHash(c.Roster):
@@ -232,34 +234,30 @@ func (f *changeFlow) follows() error {
 	return nil
 }
 
-// agreeToChange has people look before anything is signed or given. A script that has named the change itself has nothing to compare.
 func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error {
-	hash, text := fsm.RosterHash(f.first.Roster), describeChange(f.before.chain, f.first)
-	agreed := func(h *Holder) bool { // before an interruption
-		signed := slices.ContainsFunc(f.first.Roster.Signatures, func(s fsm.RosterSignature) bool {
-			return ceremony.VerifySignature(h.Public().SigningKey, fsm.RosterMessage(hash), s.Signature) == nil
-		})
-		return signed || slices.ContainsFunc(h.Shares(), func(s ceremony.StoredShare) bool { return s.Roster == hash })
-	}
-	switch {
-	case f.o.Roster != "" && !isFingerprint(f.o.Roster, hash):
-		return fmt.Errorf("%w: the ceremony has the fingerprint %s, expected is %s", ErrShown, fsm.Fingerprint(hash).Spoken("-"), f.o.Roster)
-	case f.o.Roster != "", f.o.Script && f.change.Reason != "" && len(f.givers) > 0, !slices.ContainsFunc(holders, func(h *Holder) bool { return !agreed(h) }):
-		f.say.lines(text)
+	next, before := f.first.Roster, f.before.current()
+	come := slices.DeleteFunc(slices.Clone(next.Custodians), func(c fsm.Custodian) bool {
+		return slices.Contains(each(before.Custodians, ceremony.EncodePublic), ceremony.EncodePublic(c))
+	})
+	if f.o.Roster != "" || f.o.Script && f.change.Reason != "" && len(f.givers) > 0 || !slices.ContainsFunc(holders, func(h *Holder) bool { return !agreed(h, next) }) {
+		f.say.lines(describeChange(f.before.chain, f.first, "\n"+introduce(come)) + "\n")
 		return nil
 	}
-	question := "Is this what was agreed? And has another custodian read you these two lines from their own screen, in person or by telephone?"
+	ask := "Every custodian who takes part must read you the same words, in person or by telephone. Is this what was agreed, and did all read the same words?"
 	if f.change.Reason != "" {
-		question = "Is this what was agreed? Read these two lines to the others when they come."
+		ask = "Call the others now. Each runs this command with --identity alone, and must read you the same words. Is this what was agreed, and did all read the same words?"
 	}
-	if err := f.asks(ctx, text+"\n"+question, f.still); err != nil {
-		return fmt.Errorf("%w; in scripts: --roster FINGERPRINT", err)
+	question, err := f.fitted(ctx, func(people string) string {
+		return "Nothing is signed yet.\n\n" + describeChange(f.before.chain, f.first, people) + "\n\n" + ask
+	}, come)
+	if err == nil {
+		err = f.asks(ctx, question, f.still)
 	}
-	return nil
+	return inScripts(err, "--roster WORDS")
 }
 
 // describeChange says what custodians agree to: all of it, in few lines.
-func describeChange(chain []fsm.Roster, c fsm.Ceremony) string {
+func describeChange(chain []fsm.Roster, c fsm.Ceremony, come string) string {
 	before, next := chain[len(chain)-1], c.Roster
 	var b strings.Builder
 	if c.Purpose == fsm.PurposeRotation {
@@ -268,17 +266,17 @@ func describeChange(chain []fsm.Roster, c fsm.Ceremony) string {
 		b.WriteString("  New shares of the same master.\n")
 	}
 	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive), custodianNames(before), before.Threshold, custodianNames(next), next.Threshold)
-	if comes := others(next, before); len(comes) > 0 {
-		fmt.Fprintf(&b, "  New identity files: %s\n", strings.Join(comes, ", "))
+	if strings.TrimSpace(come) != "" {
+		b.WriteString("  New cards:" + come)
 	}
+	b.WriteString(excuse(next))
 	if int(next.Threshold) == len(next.Custodians) {
 		b.WriteString("  Beware: one lost identity file then loses every key for good.\n")
 	}
 	if out := outside(chain, next); out != "" {
 		fmt.Fprintf(&b, "  Beware: %s\n", out)
 	}
-	fmt.Fprintf(&b, "  Fingerprint of this ceremony:%s", strings.TrimSuffix(spoken(fsm.RosterHash(next)), "\n"))
-	return b.String()
+	return b.String() + "  Words:" + wordsOf(next)
 }
 
 // others are the custodians of one roster whose identities another does not have.

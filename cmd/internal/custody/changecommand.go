@@ -14,13 +14,13 @@ import (
 
 const changeHelp = `
 
-One custodian begins, with --reason and what is to change. The others give --identity alone: as many of the present custodians as the threshold, and everybody who is to get a share. Each is shown the change and its fingerprint first; in scripts, give that with --roster.
+One custodian begins, with --reason and what is to change. The others give --identity alone: as many of the present custodians as the threshold, and everybody who is to get a share. Each first sees the change, and sixteen words that all must see alike; in scripts, give those with --roster.
 
 The old shares stay in force until the last new one is stored. If you are interrupted, run the same command again. See: conclave help `
 
 func changeCustodiansCommand(env Env) *cobra.Command {
 	return changeCommand(env, Change{}, &cobra.Command{
-		Use:   "change-custodians [--reason TEXT --add PUBFILE… --remove NAME… --threshold K] --identity FILE…",
+		Use:   "change-custodians [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…",
 		Short: "Give other people shares of the same master, or change the threshold",
 		Long: "Deal new shares of the same master. Old shares do not mix with them, so fewer old ones than the old threshold are worth nothing. Whoever has as many still has the master: then only rotate-master helps." +
 			changeHelp + "custodians",
@@ -29,7 +29,7 @@ func changeCustodiansCommand(env Env) *cobra.Command {
 
 func rotateMasterCommand(env Env) *cobra.Command {
 	return changeCommand(env, Change{NewMaster: true}, &cobra.Command{
-		Use: "rotate-master [--reason TEXT --add PUBFILE… --remove NAME… --threshold K] --identity FILE…", SuggestFor: []string{"rekey"},
+		Use: "rotate-master [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…", SuggestFor: []string{"rekey"},
 		Short: "Make a new master, and have every key rewrapped under it",
 		Long:  "Make a new master, for the same custodians or for others. The nodes rewrap every key inside their HSMs, and serve meanwhile. Afterwards an administrator runs retire-master." + changeHelp + "rotate-master",
 	})
@@ -44,7 +44,7 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 		switch {
 		case len(f.files) == 0:
 			return badUsage("--identity is needed")
-		case change.Reason == "" && (len(cards) > 0 || len(change.Remove) > 0 || cmd.Flags().Changed("threshold") || change.TTL != 0):
+		case change.Reason == "" && (len(cards) > 0 || len(change.Remove) > 0 || cmd.Flags().Changed("threshold") || change.TTL != 0 || change.Exception != ""):
 			return badUsage("--reason is needed to begin a ceremony; to take part in one, give --identity alone")
 		case cmd.Flags().Changed("threshold") && change.Threshold == 0:
 			return badUsage("--threshold is at least 2")
@@ -70,9 +70,8 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`names` of custodians who get no new share")
 	cmd.Flags().Uint32Var(&change.Threshold, "threshold", 0, "how many custodians are needed from then on; without it as many as now")
 	cmd.Flags().DurationVar(&change.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
-	cmd.Flags().StringVar(&o.Roster, "roster", "", "`fingerprint` that the ceremony must have")
+	registerDealing(cmd, &o, &change.Exception)
 	cmd.Flags().StringVar(&o.Ceremony, "ceremony", "", "`id` of the ceremony, if several are open")
-	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false, "do what can be done now, and say who is next; run it again when they have been")
 	f.register(cmd)
 	return cmd
 }
@@ -94,13 +93,12 @@ func (d Changed) text(holders []*Holder) string {
 	case len(files) == 0:
 		return fmt.Sprintf("The custodians are %s now, and this identity is none of them.\n", custodianNames(c.Roster))
 	}
-	text := fmt.Sprintf("Each of %s has a new share, and any %d of them open the cluster.\n\nYours is in %s since now: replace your copies of that file. Older copies do not open the cluster.\n\n",
-		custodianNames(c.Roster), c.Roster.Threshold, strings.Join(files, " and "))
+	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodianNames(c.Roster), c.Roster.Threshold)
 	if c.Purpose == fsm.PurposeRotation {
-		return text + "Next: " + cli.RotationStep(d.Rotation) + "\n"
+		return text + whatYouHold(files, cli.RotationStep(d.Rotation))
 	}
 	if out := outside(d.Chain, c.Roster); out != "" {
 		text += "Beware: " + out + "\n\n"
 	}
-	return text + "Next, an administrator saves a backup, because older ones open with the old shares only. Then each of you drops the old share: conclave ceremony forget --identity FILE\n"
+	return text + whatYouHold(files, "an administrator saves a backup. When you hear of it, drop any old share:\n\n  conclave ceremony forget --identity "+strings.Join(files, " --identity "))
 }

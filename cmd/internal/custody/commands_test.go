@@ -90,6 +90,11 @@ func (e *terminal) Prompt(_ context.Context, question string) ([]byte, error) {
 	return []byte(answer), nil
 }
 
+func (e *terminal) Ask(ctx context.Context, question string) (string, error) {
+	answer, err := e.Prompt(ctx, question)
+	return string(answer), err
+}
+
 // run executes one command line. Its input is no terminal.
 func (e *terminal) run(args ...string) error {
 	e.t.Helper()

@@ -1,6 +1,7 @@
 package custody
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,25 +25,27 @@ import (
 func CustodianCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "custodian",
-		Short: "Make and show a custodian's identity",
+		Short: "Become a custodian, and look after your identity",
 		Long: `A custodian holds one share of the master secret. The identity file opens the share and signs for the custodian: keep it,
-with its passphrase, where only you reach it. The file beside it that ends in .pub is for the administrator who opens the ceremony.`,
+with its passphrase, where only you reach it. Your public card is for whoever opens the ceremony. See: conclave help new-custodian`,
 	}
-	cmd.AddCommand(newCommand(env), showCommand(env), passphraseCommand(env), answerCommand(env))
+	env = withBatch(env, cmd)
+	cmd.AddCommand(acceptCommand(env), newCommand(env), showCommand(env), passphraseCommand(env), paperCommand(env), fromPaperCommand(env), answerCommand(env))
 	return cmd
 }
 
 // custodianView is a custodian as it is printed.
 type custodianView struct {
-	Name       string      `json:"name"`
-	Recipient  string      `json:"recipient"`
-	SigningKey []byte      `json:"signing_key"`
-	Card       string      `json:"card"`
-	Identity   string      `json:"identity,omitempty"`
-	Public     string      `json:"public,omitempty"`
-	Encrypted  bool        `json:"encrypted"`
-	Clusters   []pinView   `json:"clusters"`
-	Shares     []shareView `json:"shares"`
+	Name       string `json:"name"`
+	Recipient  string `json:"recipient"`
+	SigningKey []byte `json:"signing_key"`
+	fsm.Declaration
+	Card      string      `json:"card"`
+	Identity  string      `json:"identity,omitempty"`
+	Public    string      `json:"public,omitempty"`
+	Encrypted bool        `json:"encrypted"`
+	Clusters  []pinView   `json:"clusters"`
+	Shares    []shareView `json:"shares"`
 }
 
 type pinView struct {
@@ -58,7 +62,7 @@ type shareView struct {
 
 func viewOf(c fsm.Custodian) custodianView {
 	return custodianView{
-		Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey, Card: ceremony.EncodePublic(c),
+		Name: string(c.Name), Recipient: c.Recipient, SigningKey: c.SigningKey, Declaration: c.Declared, Card: ceremony.EncodePublic(c),
 		Clusters: []pinView{}, Shares: []shareView{},
 	}
 }
@@ -76,14 +80,26 @@ func identityView(id *ceremony.Identity) custodianView {
 
 func newCommand(env Env) *cobra.Command {
 	var name, out string
+	var declared declarationFlags
 	var phrase passphraseFlags
 	cmd := &cobra.Command{
 		Use:   "new --name NAME --out FILE",
-		Short: "Make an identity: FILE is secret, FILE.pub is public",
+		Short: "Make an identity without an invitation: FILE is secret, FILE.pub is public",
 		Long:  "Make an identity: FILE is secret, FILE.pub is public. On a terminal you are asked for a passphrase: " + strength.Rule + ".",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			view, err := makeIdentity(cmd, env, name, out, &phrase)
+			if name == "" || out == "" {
+				return badUsage("--name and --out are needed")
+			}
+			id, err := ceremony.NewIdentity(name)
+			if err != nil {
+				return badUsage("%v", err)
+			}
+			defer id.Wipe()
+			if err := cmp.Or(vacant(out, out+".pub"), declared.set(id)); err != nil {
+				return err
+			}
+			view, err := writeIdentity(cmd, env, id, out, out+".pub", &phrase)
 			if err != nil {
 				return err
 			}
@@ -92,65 +108,53 @@ func newCommand(env Env) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the custodian's name, as the roster will have it")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the identity")
+	declared.register(cmd)
 	phrase.register(cmd)
 	return cmd
 }
 
-func makeIdentity(cmd *cobra.Command, env Env, name, out string, phrase *passphraseFlags) (custodianView, error) {
-	if name == "" || out == "" {
-		return custodianView{}, badUsage("--name and --out are needed")
-	}
-	if err := ceremony.CheckName(fsm.CustodianName(name)); err != nil {
-		return custodianView{}, badUsage("%v", err)
-	}
-	public := out + ".pub"
-	for _, path := range []string{out, public} { // before a person chooses a passphrase for nothing
+// vacant looks before a person types for nothing.
+func vacant(paths ...string) error {
+	for _, path := range paths {
 		if err := wholefile.Vacant(path); errors.Is(err, fs.ErrExist) {
-			return custodianView{}, badUsage("%s exists already and is not overwritten", path)
+			return badUsage("%s exists already and is not overwritten", path)
 		} else if err != nil {
-			return custodianView{}, badUsage("%v", err)
+			return badUsage("%v", err)
 		}
 	}
-	harden.Holder(env.Stderr())
-	chosen, err := phrase.choose(cmd, env)
-	defer clear(chosen)
-	if err != nil {
-		return custodianView{}, err
-	}
-	id, err := writeIdentity(name, out, public, chosen)
-	if err != nil {
-		return custodianView{}, err
-	}
-	if len(chosen) == 0 {
-		warn(env.Stderr(), "warning: %s is not encrypted: whoever reads it holds your share", out)
-	}
-	view := viewOf(id)
-	view.Identity, view.Public, view.Encrypted = out, public, len(chosen) > 0
-	return view, nil
+	return nil
 }
 
 // warn writes lines for people, without what could steer the terminal.
 func warn(w io.Writer, format string, args ...any) {
-	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
+	for line := range strings.SplitSeq(cli.Fit(w, fmt.Sprintf(format, args...)), "\n") {
 		_, _ = fmt.Fprintln(w, quote.Printable(line)) // stderr is where an error would go
 	}
 }
 
-func writeIdentity(name, path, public string, phrase []byte) (fsm.Custodian, error) {
-	id, err := ceremony.NewIdentity(name)
+// writeIdentity has a passphrase chosen, and makes the file of a new identity, and that of its card unless public is empty.
+func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, public string, phrase *passphraseFlags) (custodianView, error) {
+	harden.Holder(env.Stderr())
+	chosen, err := phrase.choose(cmd, env)
+	defer clear(chosen)
+	if err == nil {
+		err = id.Create(path, chosen)
+	}
 	if err != nil {
-		return fsm.Custodian{}, err
+		return custodianView{}, err
 	}
-	defer id.Wipe()
-	if err := id.Create(path, phrase); err != nil {
-		return fsm.Custodian{}, err
+	if public != "" {
+		if err := wholefile.Create(public, []byte(ceremony.EncodePublic(id.Public())+"\n"), 0o644); err != nil {
+			// Nobody knows the identity yet, so nothing is lost with it.
+			return custodianView{}, errors.Join(err, wholefile.Remove(path))
+		}
 	}
-	card := id.Public()
-	if err := wholefile.Create(public, []byte(ceremony.EncodePublic(card)+"\n"), 0o644); err != nil {
-		// Nobody knows the identity yet, so nothing is lost with it.
-		return fsm.Custodian{}, errors.Join(err, wholefile.Remove(path))
+	if len(chosen) == 0 {
+		warn(env.Stderr(), "warning: %s is not encrypted: whoever reads it holds your share", path)
 	}
-	return card, nil
+	view := identityView(id)
+	view.Identity, view.Public, view.Encrypted = path, public, len(chosen) > 0
+	return view, nil
 }
 
 func passphraseCommand(env Env) *cobra.Command {
@@ -163,10 +167,7 @@ func passphraseCommand(env Env) *cobra.Command {
 Copies keep the one that they have, and so does what somebody has copied from you: his copy opens with the old passphrase for ever. Replace your own copies, and destroy the old ones.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			harden.Holder(env.Stderr())
-			ask, wipe := present.source(env, func() string { return args[0] })
-			defer wipe()
-			h, err := OpenHolder(args[0], ask)
+			h, err := present.openOne(env, args[0])
 			if err != nil {
 				return err
 			}
@@ -219,10 +220,7 @@ func showFile(env Env, path string, phrase *passphraseFlags) (custodianView, err
 		view.Public = path
 		return view, nil
 	}
-	harden.Holder(env.Stderr())
-	ask, wipe := phrase.source(env, func() string { return path })
-	defer wipe()
-	h, err := OpenHolder(path, ask)
+	h, err := phrase.openOne(env, path)
 	if err != nil {
 		return custodianView{}, err
 	}
@@ -265,7 +263,7 @@ func readCard(path string) (fsm.Custodian, error) {
 	defer clear(content) // it may be an identity, given by mistake
 	c, err := ceremony.ParsePublic(content)
 	if err != nil && ceremony.IsIdentity(content) {
-		return fsm.Custodian{}, badUsage("%s is a custodian's secret identity, and not the card, which ends in .pub. If somebody sent it to you, it is not secret any more: they make another identity", path)
+		return fsm.Custodian{}, badUsage("%s is a custodian's secret identity, and not the card, which ends in .card or .pub. If somebody sent it to you, it is not secret any more: they make another identity", path)
 	}
 	if err != nil {
 		return fsm.Custodian{}, fmt.Errorf("reading %s: %w", path, err)

@@ -1,5 +1,5 @@
-// Package custody is what a custodian's program does: make an identity, take part in a genesis, give a share to an unseal, sign
-// the next roster, change custodians or the master, drill. It has the commands "conclave custodian" and "conclave ceremony".
+// Package custody is what a custodian's program does: accept an invitation, take part in a genesis, give a share to an unseal, sign
+// the next roster, change custodians or the master, drill, write a paper, check minutes. It has the commands "conclave custodian" and "conclave ceremony".
 //
 // It trusts no node. Rosters are followed from the hash that the identity pinned, transcripts are recomputed, shares are verified
 // before they are stored or given, and a share is encrypted only to exchange keys of a roster that custodians signed, of nodes that more than half of that roster have

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -36,17 +37,50 @@ type Env interface {
 	Stderr() io.Writer
 	// Prompt asks on the terminal without echo, until ctx ends. What was typed before the question is no answer. The caller wipes it.
 	Prompt(ctx context.Context, question string) ([]byte, error)
+	// Ask is Prompt for an answer that may be seen.
+	Ask(ctx context.Context, question string) (string, error)
+}
+
+// batch is an Env that asks nobody once the flag --batch is given.
+type batch struct {
+	Env
+	on bool
+}
+
+const batchFlag = "batch"
+
+// withBatch gives a command, and those below it, that flag.
+func withBatch(env Env, cmd *cobra.Command) Env {
+	b := &batch{Env: env}
+	cmd.PersistentFlags().BoolVar(&b.on, batchFlag, false, "never ask: flags give the answers, and a missing one is an error")
+	return b
+}
+
+// Prompt implements Env.
+func (b *batch) Prompt(ctx context.Context, question string) ([]byte, error) {
+	if b.on {
+		return nil, badUsage("with --batch nobody is asked for the %s: give --passphrase-file", question)
+	}
+	return b.Env.Prompt(ctx, question)
+}
+
+// Ask implements Env.
+func (b *batch) Ask(ctx context.Context, question string) (string, error) {
+	if b.on {
+		return "", badUsage("with --batch nobody is asked: %s", question)
+	}
+	return b.Env.Ask(ctx, question)
 }
 
 // confirm asks a person a question that only yes agrees to. What is neither yes nor no is a slip, and the question is put again.
 func confirm(env Env) func(context.Context, string) error {
 	return func(ctx context.Context, question string) error {
-		for how := " yes or no"; ; how = " That was neither yes nor no; type one of these words" {
-			answer, err := env.Prompt(ctx, question+how)
+		for how := " Type yes or no"; ; how = " That was neither yes nor no; type one of these words" {
+			answer, err := env.Ask(ctx, question+how)
 			if err != nil {
 				return err
 			}
-			switch strings.ToLower(strings.TrimSpace(string(answer))) {
+			switch strings.ToLower(strings.TrimSpace(answer)) {
 			case "yes":
 				return nil
 			case "no":
@@ -102,7 +136,7 @@ type Options struct {
 	Pause func(ctx context.Context) error
 	// Now is the clock that ends the waiting for an expired ceremony. nil: time.Now.
 	Now func() time.Time
-	// Roster, if not empty, is the fingerprint that the genesis roster must have: what custodians agreed on by telephone. Without it Confirm is asked.
+	// Roster, if not empty, has the words or the hash that a ceremony which deals shares must have: what custodians agreed on by telephone. Without it Confirm is asked.
 	Roster string
 	// Without names the nodes that are known to be down: exactly those that do not answer, when it is asked who belongs to the cluster. They get no share.
 	Without []string
@@ -121,7 +155,7 @@ type Options struct {
 
 func (o Options) ask(ctx context.Context, question string) error {
 	if o.Confirm == nil {
-		return fmt.Errorf("%w: nobody answers: %s", ErrCeremony, question)
+		return fmt.Errorf("%w: %s", errNobody, question)
 	}
 	return o.Confirm(ctx, question)
 }
@@ -226,6 +260,7 @@ func newRequestID() string { return uuid.Must(uuid.NewV7()).String() }
 var (
 	// ErrCeremony: there is no such ceremony to take part in, or it ended otherwise than well.
 	ErrCeremony = errors.New("custody: the ceremony cannot go on")
+	errNobody   = fmt.Errorf("%w: nobody answers", ErrCeremony)
 	// ErrShown: what the node shows does not verify, or changed under way. Nothing was given to it after that.
 	ErrShown = errors.New("custody: what the node shows does not verify")
 	// ErrRefused: a node refused this custodian's share.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -62,7 +63,7 @@ func quick() custody.Options {
 	return custody.Options{
 		Pause: func(ctx context.Context) error { return ctx.Err() },
 		Confirm: func(_ context.Context, question string) error {
-			if !strings.Contains(strings.ToLower(question), "fingerprint") {
+			if !strings.Contains(question, "fingerprint") && !strings.Contains(question, "Words:") {
 				return errors.New("no: " + question)
 			}
 			return nil
@@ -79,7 +80,7 @@ func within(t *testing.T) context.Context {
 
 func start(t *testing.T, c *cluster, threshold uint32, p *people) *vaultpb.Ceremony {
 	t.Helper()
-	started, err := custody.StartGenesis(within(t), c.api, threshold, p.cards, time.Hour)
+	started, err := custody.StartGenesis(within(t), c.api, custody.Opening{Threshold: threshold, Custodians: p.cards, TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +310,7 @@ func TestGenesisInterruptedBeforeTheReveal(t *testing.T) {
 func TestNothingIsSignedBeforeAPersonAgrees(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "mallory")
 	opened := start(t, c, 2, p)
-	for doubt, mention := range map[string]string{"Node n1": "fingerprint", "mallory": "alice, bob, mallory"} {
+	for doubt, mention := range map[string]string{"Nodes: n1": "conclave health", "mallory": "the right people"} {
 		o, asked := quick(), ""
 		o.Confirm = func(_ context.Context, question string) error {
 			if asked = question; strings.Contains(question, doubt) {
@@ -515,7 +516,7 @@ func TestAReplacedNode(t *testing.T) {
 func TestStartGenesisChecksWhatWasStarted(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	c.lie = func(m *vaultpb.Ceremony) { m.Roster.Threshold = 1 }
-	if _, err := custody.StartGenesis(within(t), c.api, 2, p.cards, 0); !errors.Is(err, custody.ErrShown) {
+	if _, err := custody.StartGenesis(within(t), c.api, custody.Opening{Threshold: 2, Custodians: p.cards}); !errors.Is(err, custody.ErrShown) {
 		t.Fatal(err)
 	}
 }
@@ -528,41 +529,51 @@ func rows(text string) (n int) {
 	return n
 }
 
-// TestTheQuestionHasWhatCounts: whoever answers sees what the answer is about on the screen, whatever was printed before. Only one question has the fingerprint that custodians read
-// to each other, and no other text.
 func TestTheQuestionHasWhatCounts(t *testing.T) {
-	c, p := newCluster(t, "n1", "n2", "n3", "n4"), newPeople(t, "alice", "bob", "carol")
-	opened := start(t, c, 2, p)
-	open, _ := c.state().Ceremonies().Get(fsm.CeremonyID(opened.GetId()))
-	mark := fsm.Fingerprint(fsm.RosterHash(open.Roster)).Spoken("\n  ")
-	var questions []string
-	var said strings.Builder
-	o := quick()
-	o.Confirm = func(_ context.Context, question string) error {
-		questions = append(questions, question)
-		if len(questions) == 5 {
-			return errors.New("no")
+	for _, size := range []int{3, fsm.MaxCustodians} {
+		var names []string
+		for i := range size {
+			names = append(names, fmt.Sprint("person", i))
 		}
-		return nil
-	}
-	if _, err := custody.Genesis(within(t), c.api, p.holders[:1], o, func(text string) { said.WriteString(text) }); err == nil {
-		t.Fatal("it went on after a no")
-	}
-	for i, q := range questions {
-		if rows(q) > 22 { // one more is for the answer, and one for the line break after it
-			t.Errorf("%d rows:\n%s", rows(q), q)
+		c, p := newCluster(t, "n1", "n2", "n3", "n4"), newPeople(t, names...)
+		for i := range p.cards {
+			p.cards[i].Declared = fsm.Declaration{Person: fmt.Sprint("Full Name ", i), Organisation: strings.Repeat("Example ", 7) + "Ltd"}
 		}
-		if strings.Contains(q, mark) != (i == 4) {
-			t.Errorf("question %d has the ceremony's fingerprint, or the last lacks it:\n%s", i+1, q)
+		words := custody.Words(start(t, c, 2, p), "\n  ")
+		var asked, said strings.Builder
+		o, last := quick(), ""
+		o.Confirm = func(_ context.Context, question string) error {
+			if asked.WriteString(question); rows(question) > 22 { // one more is for the answer, and one for the line break after it
+				t.Errorf("%d rows:\n%s", rows(question), question)
+			}
+			if last = question; strings.Contains(question, words) {
+				return errors.New("no")
+			}
+			return nil
+		}
+		if _, err := custody.Genesis(within(t), c.api, p.holders[:1], o, func(text string) { said.WriteString(text) }); err == nil {
+			t.Fatal("it went on after a no")
+		}
+		for _, want := range append(names, "any 2 of them", "n1, n2, n3, n4") {
+			if !strings.Contains(last, want) {
+				t.Errorf("no %q in the last question:\n%s", want, last)
+			}
+		}
+		if n := strings.Count(asked.String(), "Full Name"); n != size || strings.Contains(said.String(), words) {
+			t.Errorf("%d of %d cards were shown; outside the questions: %s", n, size, said.String())
 		}
 	}
-	for _, want := range []string{"alice, bob, carol", "any 2 of them"} {
-		if !strings.Contains(questions[4], want) {
-			t.Errorf("no %q in the last question:\n%s", want, questions[4])
-		}
+}
+
+// TestACardThatWasChangedOnItsWay: an administrator hides that two custodians report to him.
+func TestACardThatWasChangedOnItsWay(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol")
+	if err := p.holders[0].Declare(fsm.Declaration{Person: "Alice Adams", Superior: "Mallory"}); err != nil {
+		t.Fatal(err)
 	}
-	if strings.Contains(said.String(), mark[:4]) {
-		t.Errorf("the fingerprint stands elsewhere, too: %s", said.String())
+	start(t, c, 2, p)
+	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "card of alice") {
+		t.Error(err)
 	}
 }
 
@@ -589,9 +600,6 @@ func TestTheCeremonyEndsDuringAQuestion(t *testing.T) {
 			first := start(t, c, 2, p)
 			o := quick()
 			o.Confirm = func(ctx context.Context, question string) error {
-				if !strings.Contains(question, "The last question") {
-					return nil
-				}
 				c.Propose(fsm.AbortCeremony{Ceremony: fsm.CeremonyID(first.GetId()), Reason: "a slip"})
 				p.cards[2] = impostor.cards[0]
 				start(t, c, 2, p)

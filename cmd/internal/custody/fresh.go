@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -148,12 +149,6 @@ func (s *standing) stays(n fsm.RosterNode) bool {
 	return contains(s.members, n) && !slices.ContainsFunc(s.views, func(v fsm.View) bool { return !v.Stays(n) })
 }
 
-// isFingerprint compares what somebody heard or copied.
-func isFingerprint(given string, shown fsm.Fingerprint) bool {
-	f, ok := fsm.ParseFingerprint(given)
-	return ok && f == shown
-}
-
 // spoken is a fingerprint within a text, on lines of its own.
 func spoken(f fsm.Fingerprint) string { return "\n\n  " + f.Spoken("\n  ") + "\n\n" }
 
@@ -168,7 +163,7 @@ type nodeQuestion struct {
 func (t talk) compared(ctx context.Context, q nodeQuestion) error {
 	shown := q.node.Fingerprint()
 	if len(t.o.Keys) > 0 {
-		if !slices.ContainsFunc(t.o.Keys, func(k string) bool { return isFingerprint(k, shown) }) {
+		if !slices.ContainsFunc(t.o.Keys, func(k string) bool { return ceremony.IsFingerprint(k, shown) }) {
 			return fmt.Errorf("%w: the keys of node %s have the fingerprint %s, which is none that you gave with --key", ErrShown, q.node.ID, shown.Spoken("-"))
 		}
 		return nil

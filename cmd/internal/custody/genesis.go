@@ -11,18 +11,26 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
 
-// StartGenesis opens the genesis ceremony for these custodians. The caller needs an administrator's certificate. A ttl of 0 is the
-// cluster's default.
-func StartGenesis(ctx context.Context, api vaultpb.CeremoniesClient, threshold uint32, custodians []fsm.Custodian, ttl time.Duration) (*vaultpb.Ceremony, error) {
-	in := &vaultpb.StartGenesisRequest{RequestId: newRequestID(), Threshold: threshold, Custodians: each(custodians, custodianMessage)}
-	if ttl > 0 {
-		in.Ttl = durationpb.New(ttl)
+// Opening is what an administrator says of the genesis.
+type Opening struct {
+	Threshold  uint32
+	Custodians []fsm.Custodian
+	TTL        time.Duration // 0: the cluster's default
+	Exception  string        // see fsm.Roster
+}
+
+// StartGenesis opens the ceremony. The caller needs an administrator's certificate.
+func StartGenesis(ctx context.Context, api vaultpb.CeremoniesClient, o Opening) (*vaultpb.Ceremony, error) {
+	in := &vaultpb.StartGenesisRequest{RequestId: newRequestID(), Threshold: o.Threshold, Custodians: each(o.Custodians, custodianMessage), Exception: o.Exception}
+	if o.TTL > 0 {
+		in.Ttl = durationpb.New(o.TTL)
 	}
 	reply, err := api.StartGenesis(ctx, in)
 	if kind.Of(err) == kind.AlreadyExists {
@@ -32,10 +40,7 @@ func StartGenesis(ctx context.Context, api vaultpb.CeremoniesClient, threshold u
 		return nil, fmt.Errorf("opening the ceremony: %w", err)
 	}
 	started := rosterOf(reply.GetCeremony().GetRoster())
-	same := slices.EqualFunc(started.Custodians, custodians, func(a, b fsm.Custodian) bool {
-		return a.Name == b.Name && a.Recipient == b.Recipient && bytes.Equal(a.SigningKey, b.SigningKey)
-	})
-	if !same || started.Threshold != threshold {
+	if !slices.EqualFunc(started.Custodians, o.Custodians, fsm.Custodian.Equal) || started.Threshold != o.Threshold {
 		return nil, fmt.Errorf("%w: the ceremony was started with other custodians or another threshold", ErrShown)
 	}
 	return reply.GetCeremony(), nil
@@ -81,6 +86,7 @@ type dealing struct {
 	drawn        [32]byte       // the entropy transcript, fixed before anything is revealed
 	acted        bool           // in the latest step
 	told         string         // what it was last said to wait for
+	toldAt       time.Time
 }
 
 // look reads the ceremony: the latest genesis, then the one that this program takes part in.
@@ -105,11 +111,9 @@ func (g *dealing) check(holders []*Holder) error {
 		return fmt.Errorf("%w: that is no complete ceremony for a master key", ErrShown)
 	case r.Version != 1 || r.Previous != [32]byte{} || r.ClusterID == "" || r.Threshold < 1 || int(r.Threshold) > len(r.Custodians):
 		return fmt.Errorf("%w: the roster is not the first of a cluster", ErrShown)
-	case g.o.Roster != "" && !isFingerprint(g.o.Roster, hash):
-		return fmt.Errorf("%w: the roster has the fingerprint %s, expected is %s", ErrShown, hash.Spoken("-"), g.o.Roster)
 	}
-	if err := fsm.ValidRoster(r); err != nil { // people read its names to each other
-		return fmt.Errorf("%w: %w", ErrShown, err)
+	if err := g.vetted(r); err != nil {
+		return err
 	}
 	if _, err := exchangeKeyOf(r, c.Dealer); err != nil {
 		return err
@@ -123,6 +127,33 @@ func (g *dealing) check(holders []*Holder) error {
 		}
 	}
 	return g.ready()
+}
+
+// vetted checks the roster that is to be signed: people read its names to each other. Cards pass through other hands, so each custodian's program looks at what his own says.
+func (g *dealing) vetted(r fsm.Roster) error {
+	if err := fsm.ValidRoster(r); err != nil {
+		return fmt.Errorf("%w: %w", ErrShown, err)
+	}
+	if hash := fsm.RosterHash(r); g.o.Roster != "" && !ceremony.IsFingerprint(g.o.Roster, hash) {
+		return fmt.Errorf("%w: the ceremony has the words %q, expected is %q", ErrShown, ceremony.Words(hash, " "), g.o.Roster)
+	}
+	for _, p := range g.participants {
+		own := p.Public()
+		if slices.ContainsFunc(r.Custodians, func(c fsm.Custodian) bool {
+			return c.Equal(own) && own.Declared != fsm.Declaration{} && c.Declared != own.Declared
+		}) {
+			return fmt.Errorf("%w: somebody has changed what the card of %s says of name, organisation or superior. Tell the other custodians to say no", ErrShown, own.Name)
+		}
+	}
+	return nil
+}
+
+// agreed reports that a custodian has said yes to a roster, before an interruption.
+func agreed(h *Holder, r fsm.Roster) bool {
+	hash := fsm.RosterHash(r)
+	return slices.ContainsFunc(h.Shares(), func(s ceremony.StoredShare) bool { return s.Roster == hash }) || slices.ContainsFunc(r.Signatures, func(s fsm.RosterSignature) bool {
+		return ceremony.VerifySignature(h.Public().SigningKey, fsm.RosterMessage(hash), s.Signature) == nil
+	})
 }
 
 // ready says before any question whether ceremony and files allow it to go on.
@@ -159,31 +190,46 @@ func opener(c fsm.Ceremony) string {
 }
 
 // agree has a person look before anything is signed. Who opened the ceremony chose the cards and let the machines join: he may have added his own, or put a card in the place of
-// somebody else's, who then cannot take part and sees another fingerprint or none. What counts stands in the last question itself, below everything else: with it on the screen people
-// read the right lines to each other.
+// somebody else's, who then cannot take part and sees other words or none. What counts stands in the last question itself: with it on the screen people read the right lines to each other.
 func (g *dealing) agree(ctx context.Context) error {
 	r := g.first.Roster
-	g.say.sayf("ceremony %s for the master key of cluster %s, nodes %s", g.first.ID, r.ClusterID, nodeNames(r))
-	if g.o.Roster != "" || g.o.Confirm == nil {
-		g.say.lines(describe(r))
+	if g.o.Roster != "" || g.o.Confirm == nil || !slices.ContainsFunc(g.participants, func(p *participant) bool { return !agreed(p.Holder, r) }) {
+		g.say.lines(describe(r, "\n"+introduce(r.Custodians)) + "\n")
 		return nil
 	}
-	for i, n := range r.Nodes { // each gets all shares when the cluster is opened
-		about := fmt.Sprintf("Question %d of %d, about a machine. What custodians read to each other comes in the last question.\n\n", i+1, len(r.Nodes)+1)
-		if err := g.shows(ctx, nodeQuestion{n, about, g.still}); err != nil {
-			return err
+	question := func(people string) string {
+		return "Nothing is signed yet. This is the ceremony for a new master key:\n\n" + describe(r, people) + "\n\n" + compareWords
+	}
+	last, err := g.fitted(ctx, question, r.Custodians)
+	if err != nil {
+		return err
+	}
+	return g.asks(ctx, last, g.still)
+}
+
+// compareWords is the question before shares are dealt.
+const compareWords = "Each of these people, and somebody at each node (conclave health), must read you the same words, in person or by telephone. Are these the right people, and did all read the same words?"
+
+// fitted returns a question with the cards of some people in it. If that is more than a screen, it asks about the cards first, a few at a time.
+func (g *dealing) fitted(ctx context.Context, question func(people string) string, people []fsm.Custodian) (string, error) {
+	if whole := question("\n" + introduce(people)); cli.Rows(whole) < screenRows {
+		return whole, nil
+	}
+	for some := range slices.Chunk(people, 5) {
+		if err := g.asks(ctx, "Among the custodians are:\n\n"+introduce(some)+"\nAre these the right people?", g.still); err != nil {
+			return "", err
 		}
 	}
-	return g.asks(ctx, fmt.Sprintf("The last question, about the custodians.\n\n%s\nAre these the right people, and nobody else? And has each of them read you these two lines from their own screen, in person or by telephone?", describe(r)), g.still)
+	return question(" " + custodianNames(fsm.Roster{Custodians: people}) + "\n"), nil
 }
 
 // describe says what custodians agree on when they sign the first roster: all of it, in few lines.
-func describe(r fsm.Roster) string {
+func describe(r fsm.Roster, people string) string {
 	need := fmt.Sprintf("any %d of them open the cluster", r.Threshold)
 	if int(r.Threshold) == len(r.Custodians) {
 		need = fmt.Sprintf("all %d are needed to open the cluster: one lost identity file loses every key for good", r.Threshold)
 	}
-	return fmt.Sprintf("  Custodians: %s\n  Threshold: %s\n  Fingerprint of this ceremony:%s", custodianNames(r), need, strings.TrimSuffix(spoken(fsm.RosterHash(r)), "\n"))
+	return fmt.Sprintf("  Custodians:%s  Threshold: %s\n  Nodes: %s\n%s  Words:%s", people, need, nodeNames(r), excuse(r), wordsOf(r))
 }
 
 // still says whether the ceremony is open and has the same content as when it was shown first.
@@ -257,9 +303,8 @@ func (g *dealing) run(ctx context.Context, shown *vaultpb.Ceremony) (_ *vaultpb.
 		}
 		if waits := g.missing(c); len(g.participants) == 0 || !g.acted && waits != "" && g.o.NoWait {
 			return shown, nil
-		} else if !g.acted && waits != "" && waits != g.told {
-			g.say.sayf("waiting for %s", waits)
-			g.told = waits
+		} else if !g.acted && waits != "" {
+			g.wait(c, waits)
 		}
 		if !g.acted {
 			if err := g.o.Pause(ctx); err != nil {
@@ -270,6 +315,22 @@ func (g *dealing) run(ctx context.Context, shown *vaultpb.Ceremony) (_ *vaultpb.
 			return nil, err
 		}
 	}
+}
+
+// remindEvery is how often a program that waits says so again.
+const remindEvery = 5 * time.Minute
+
+// wait says who is waited for, and how long.
+func (g *dealing) wait(c fsm.Ceremony, who string) {
+	now := g.o.Now()
+	if who == g.told && now.Sub(g.toldAt) < remindEvery {
+		return
+	}
+	g.say.sayf("waiting for %s, %s", who, timeLeft(c, now))
+	if g.told == "" {
+		g.say.sayf("if you must leave, nothing is lost: the same command goes on")
+	}
+	g.told, g.toldAt = who, now
 }
 
 // unchanged: what was checked at the start must be what is signed, sealed to and acknowledged later.
@@ -359,7 +420,6 @@ func (g *dealing) finish(ctx context.Context, c fsm.Ceremony) error {
 			return err
 		}
 	}
-	g.say.sayf("the master key is in force")
 	return nil
 }
 

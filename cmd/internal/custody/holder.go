@@ -2,8 +2,11 @@ package custody
 
 import (
 	"bytes"
+	"context"
 	"crypto"
 	"crypto/ed25519"
+	"crypto/tls"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -42,9 +46,11 @@ func OpenHolder(path string, passphrase func() ([]byte, error)) (*Holder, error)
 		clear(h.passphrase)
 		if info, failed := os.Stat(path); failed == nil && info.Mode().IsRegular() { // opening a pipe may wait for ever
 			if c, other := readCard(path); other == nil {
-				err = badUsage("%s is the public card of %s; the identity is the file without .pub", path, c.Name)
+				err = badUsage("%s is the public card of %s; give your secret identity file, which was made together with it", path, c.Name)
+			} else if _, other := readInvitation(path); other == nil {
+				err = badUsage("%s is an invitation. Make your identity of it, or give the one that you made: conclave custodian accept %[1]s", path)
 			} else if !isIdentity(path) {
-				err = badUsage("%s is no custodian's identity: that is the file which \"conclave custodian new\" made", path)
+				err = badUsage("%s is no custodian's identity: that is the file which \"conclave custodian accept\" or \"new\" made", path)
 			}
 		}
 		return nil, err
@@ -82,10 +88,7 @@ func (f *IdentityFlag) Open(env Env) (*Holder, error) {
 	if f.path == "" {
 		return nil, nil
 	}
-	harden.Holder(env.Stderr())
-	ask, wipe := f.phrase.source(env, func() string { return f.path })
-	defer wipe()
-	return OpenHolder(f.path, ask)
+	return f.phrase.openOne(env, f.path)
 }
 
 // Approver gives a command the flags by which a custodian signs requests, and returns what opens his identity. The key is nil if none was given.
@@ -108,9 +111,22 @@ type signer struct{ *Holder }
 // Public implements crypto.Signer.
 func (s signer) Public() crypto.PublicKey { return ed25519.PublicKey(s.Identity.Public().SigningKey) }
 
+// Cluster implements cli.Invited, for a custodian of one cluster.
+func (s signer) Cluster() (addresses []string, authority []byte) {
+	if known := s.Contacts(); len(known) == 1 {
+		return known[0].Addresses, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: known[0].Authority})
+	}
+	return nil, nil
+}
+
 // Sign implements crypto.Signer; Ed25519 takes the whole message.
 func (s signer) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
 	return s.Identity.Sign(message), nil
+}
+
+// Certificate is that with which the holder calls a cluster.
+func (h *Holder) Certificate(clusterID string) (tls.Certificate, error) {
+	return pki.Custodian(clusterID, string(h.Name()), signer{h})
 }
 
 // busyTries and busyPause bound the wait for another program that writes the same identity, which takes a second or two.
@@ -260,6 +276,28 @@ func (f *passphraseFlags) source(env Env, path func() string) (ask func() ([]byt
 	return ask, func() { clear(kept) }
 }
 
+// maxTries is how often a person is asked for one thing.
+const maxTries = 5
+
+// open reads an identity with the passphrase of ask. A person who has mistyped it is asked again.
+func (f *passphraseFlags) open(env Env, path string, ask func() ([]byte, error)) (*Holder, error) {
+	for try := 1; ; try++ {
+		h, err := OpenHolder(path, ask)
+		if f.given() || try == maxTries || !errors.Is(err, ceremony.ErrPassphrase) {
+			return h, err
+		}
+		warn(env.Stderr(), "That passphrase does not open %s. No harm is done. Try again, and mind Caps Lock.", path)
+	}
+}
+
+// openOne is open for a command that needs a single identity.
+func (f *passphraseFlags) openOne(env Env, path string) (*Holder, error) {
+	harden.Holder(env.Stderr())
+	ask, wipe := f.source(env, func() string { return path })
+	defer wipe()
+	return f.open(env, path, ask)
+}
+
 // choose gets the passphrase for a new identity: from the flags, from a person at the terminal, or none. One that is easy to guess is refused.
 func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
 	if f.given() {
@@ -272,23 +310,33 @@ func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
 	if !interactive(cmd) {
 		return nil, nil
 	}
-	first, err := env.Prompt(cmd.Context(), "Passphrase for the new identity, "+strength.Rule+". Empty: none")
-	if err != nil || len(first) == 0 {
-		return nil, err
+	for try := 1; ; try++ {
+		phrase, slip, err := typedTwice(cmd.Context(), env)
+		if slip == nil || err != nil {
+			return phrase, err
+		}
+		if clear(phrase); try == maxTries {
+			return nil, badUsage("%v; nothing was written", slip)
+		}
+		warn(env.Stderr(), "Once more: %v.", slip)
 	}
-	if err := hardToGuess(first); err != nil {
-		return first, err
+}
+
+// typedTwice asks for a new passphrase. slip is what a person can do better.
+func typedTwice(ctx context.Context, env Env) (phrase []byte, slip, err error) {
+	phrase, err = env.Prompt(ctx, "Choose a passphrase, "+strength.Rule+". You will not see what you type. Empty: none")
+	if err != nil || len(phrase) == 0 {
+		return nil, nil, err
 	}
-	again, err := env.Prompt(cmd.Context(), "the same again")
+	if slip = strength.Check("the passphrase", phrase); slip != nil {
+		return phrase, slip, nil
+	}
+	again, err := env.Prompt(ctx, "The same again")
 	defer clear(again)
-	if err != nil {
-		return nil, err
+	if err == nil && !bytes.Equal(phrase, again) {
+		slip = errors.New("the two passphrases differ")
 	}
-	if !bytes.Equal(first, again) {
-		clear(first)
-		return nil, errors.New("the two passphrases differ: nothing was written")
-	}
-	return first, nil
+	return phrase, slip, err
 }
 
 func hardToGuess(phrase []byte) error {
@@ -301,5 +349,6 @@ func hardToGuess(phrase []byte) error {
 // interactive reports whether a person can answer: scripts have their input somewhere else.
 func interactive(cmd *cobra.Command) bool {
 	f, ok := cmd.InOrStdin().(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+	scripted, _ := cmd.Flags().GetBool(batchFlag)
+	return ok && !scripted && term.IsTerminal(int(f.Fd()))
 }

@@ -114,7 +114,7 @@ func (g *dealing) reveal(ctx context.Context, c fsm.Ceremony, p *participant) er
 		return fmt.Errorf("revealing to node %s: %w", c.Dealer, err)
 	}
 	p.revealed, g.acted = true, true
-	g.say.sayf("%s sent its contribution, sealed to node %s", p.Name(), c.Dealer)
+	g.say.sayf("%s sent the contribution, sealed to node %s", p.Name(), c.Dealer)
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 		return fmt.Errorf("acknowledging: %w", err)
 	}
 	p.acknowledged, g.acted = true, true
-	g.say.sayf("%s verified and stored its share, and acknowledged it", p.Name())
+	g.say.sayf("%s verified and stored the share", p.Name())
 	return nil
 }
 

@@ -23,7 +23,8 @@ type UnsealReport struct {
 	Ceremony string       `json:"ceremony"`
 	Nodes    []NodeReport `json:"nodes"`
 
-	rotating bool // nodes that wait may serve with the former master
+	others   string // who has given no share yet, and how long they have
+	rotating bool   // nodes that wait may serve with the former master
 }
 
 // NodeReport is a node's last word. A node that did not answer has neither Have nor Need, and says why in Reason.
@@ -64,7 +65,7 @@ func (r UnsealReport) text() string {
 		if r.rotating {
 			still = "without the new master"
 		}
-		fmt.Fprintf(&b, "Still %s: %s. Next, %d more of the custodians:\n\n  conclave ceremony unseal --identity FILE\n", still, strings.Join(waiting, ", "), missing)
+		fmt.Fprintf(&b, "Your part is done. Still %s: %s. Next, %d more of the custodians%s:\n\n  conclave unseal --identity FILE\n", still, strings.Join(waiting, ", "), missing, r.others)
 	}
 	return b.String()
 }
@@ -143,8 +144,12 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 	if err != nil {
 		return err
 	}
-	u.report.Ceremony = string(id)
-	return u.judge(h.Name(), ceremonyOf(reply.GetCeremony()), reply.GetVerdicts())
+	c, absent := ceremonyOf(reply.GetCeremony()), u.standing.current()
+	absent.Custodians = slices.DeleteFunc(slices.Clone(absent.Custodians), func(who fsm.Custodian) bool {
+		return who.Name == h.Name() || slices.ContainsFunc(c.Verdicts, func(v fsm.ShareVerdict) bool { return v.Custodian == who.Name && v.Accepted })
+	})
+	u.report.Ceremony, u.report.others = string(id), strings.TrimRight(" "+custodianNames(absent), " ")+", "+timeLeft(c, u.o.Now())
+	return u.judge(h.Name(), c, reply.GetVerdicts())
 }
 
 // share opens the holder's share, once the roster chain starts at its pin, and checks it against the master in force: a node that

@@ -58,6 +58,8 @@ type Options struct {
 	Use    func(context.Context, *Cluster) error
 	Stdout io.Writer
 	Stderr io.Writer
+
+	masterless bool // forming ends when the nodes have joined
 }
 
 // Names and sizes of the demonstration.

@@ -49,6 +49,9 @@ func (f *forming) form(ctx context.Context) error {
 		{"a signature from every node", f.proveAll},
 		{"writing env.sh and user.env.sh", f.environment},
 	}
+	if f.opt.masterless {
+		steps = steps[:4]
+	}
 	defer func() {
 		if f.admin != nil {
 			f.admin.Close()
@@ -206,7 +209,7 @@ func (f *forming) genesis(ctx context.Context) error {
 	for _, h := range holders {
 		custodians = append(custodians, h.Public())
 	}
-	if _, err := custody.StartGenesis(ctx, api, threshold, custodians, 0); err != nil {
+	if _, err := custody.StartGenesis(ctx, api, custody.Opening{Threshold: threshold, Custodians: custodians}); err != nil {
 		return err
 	}
 	_, err = custody.Genesis(ctx, api, holders, custody.Options{Pause: custody.Every(pollEvery)}, f.tell)

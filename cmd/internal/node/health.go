@@ -23,8 +23,10 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
@@ -39,21 +41,26 @@ const (
 type health struct {
 	listener net.Listener
 	rpc      *grpc.Server
-	disk     *space.Disk // may be nil
+	disk     *space.Disk     // may be nil
+	words    func() []string // see HealthReport
 }
 
 // Headers beside every answer, for which the protocol for health has no place: the fingerprint of the node's keys, and what is wrong with its disk.
 const fingerprintHeader, diskHeader = "conclave-fingerprint", "conclave-disk"
+
+// wordsHeader has HealthReport.Words.
+const wordsHeader = "conclave-words"
 
 // whyHeader carries the reason of a no.
 const whyHeader = "conclave-why"
 
 // newHealth makes the server; it starts nothing. why explains that there is no leader, and is empty if there is one.
 func newHealth(l net.Listener, answers *transport.Health, fingerprint string, why func(context.Context) string) *health {
-	h := &health{listener: l}
+	h := &health{listener: l, words: func() []string { return nil }}
 	h.rpc = grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, answer grpc.UnaryHandler) (any, error) {
 			header := metadata.Pairs(fingerprintHeader, fingerprint, diskHeader, h.disk.Report().Trouble())
+			header.Set(wordsHeader, h.words()...)
 			reply, err := answer(ctx, q)
 			if checked, ok := reply.(*healthpb.HealthCheckResponse); ok && checked.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 				header.Set(whyHeader, cmp.Or(unable(answers.Ready()), why(ctx)))
@@ -65,6 +72,25 @@ func newHealth(l net.Listener, answers *transport.Health, fingerprint string, wh
 	)
 	healthpb.RegisterHealthServer(h.rpc, answers)
 	return h
+}
+
+// wordsAt returns HealthReport.Words.
+func wordsAt(s *fsm.State, self fsm.RosterNode, now time.Time) (words []string) {
+	var rosters []fsm.Roster
+	for _, c := range s.Ceremonies().All("") {
+		if c.Purpose.Deals() && c.EndedAt.IsZero() && now.Before(c.ExpiresAt.Time()) {
+			rosters = append(rosters, c.Roster)
+		}
+	}
+	if inForce, _ := s.Roster(); len(rosters) == 0 {
+		rosters = append(rosters, inForce)
+	}
+	for _, r := range rosters {
+		if slices.ContainsFunc(r.Nodes, self.Equal) {
+			words = append(words, ceremony.Words(fsm.RosterHash(r), " "))
+		}
+	}
+	return words
 }
 
 // unable is why a node uses no keys whoever leads: it is a witness, or was drained.
@@ -176,6 +202,8 @@ type HealthReport struct {
 	Status  string `json:"status"`
 	// Fingerprint is of the node's keys, as its own process has them: custodians compare it before they sign a roster with the node.
 	Fingerprint string `json:"fingerprint"`
+	// Words are those of each open ceremony that deals shares, or else of the roster in force. A node says only words that stand for its own keys.
+	Words []string `json:"words,omitempty"`
 	// Trouble is why the node uses no keys now; empty: it does.
 	Trouble string `json:"trouble"`
 	// Disk says that the disk of its data directory is nearly full, or will be soon; empty: neither.
@@ -194,7 +222,7 @@ func HealthCommand(env *cli.Env) *cobra.Command {
   --service unsealed  and custodians have unsealed it; if not: exit code 7
   --service serving   and it uses keys now (for load balancers)
 
-It also says whether the disk is nearly full, and shows the fingerprint of the node's keys. Custodians compare it before they sign a roster with this node (conclave ceremony roster --admit).
+It also says whether the disk is nearly full, and shows the fingerprint of the node's keys. Custodians compare it before they sign a roster with this node (conclave ceremony roster --admit). While shares are being dealt, it shows the words of that ceremony, which custodians compare, too.
 
 Exit codes: 0 yes, 6 no or no answer, 7 sealed.`,
 		Args: cobra.NoArgs,
@@ -219,8 +247,8 @@ Exit codes: 0 yes, 6 no or no answer, 7 sealed.`,
 				trouble = err.Error()
 			}
 			return env.Print(HealthReport{
-				Trouble: trouble,
-				Node:    cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(),
+				Trouble: trouble, Words: said.Get(wordsHeader),
+				Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(),
 				Fingerprint: strings.Join(said.Get(fingerprintHeader), ""), Disk: strings.Join(said.Get(diskHeader), ""),
 			})
 		},

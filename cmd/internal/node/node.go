@@ -316,7 +316,7 @@ func (n *node) openHealth(context.Context) error {
 		return err
 	}
 	n.health = newHealth(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
-	n.health.disk = n.disk
+	n.health.disk, n.health.words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.servePIN(n.token, n.log)
 	n.health.serveLogKey(n.token, n.log)
 	return nil

@@ -34,9 +34,10 @@ type thief struct {
 func (w *world) robbed(nodes ...*process) *thief {
 	w.t.Helper()
 	m, _ := nodes[0].replica.State().Master()
+	roster, _ := nodes[0].replica.State().Roster()
 	var shares []ceremony.Share
 	for _, who := range w.custodians {
-		share, err := who.Share(w.clusterID(), m.Generation)
+		share, err := who.Share(roster)
 		w.must(err)
 		shares = append(shares, share)
 	}

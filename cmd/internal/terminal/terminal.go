@@ -142,6 +142,38 @@ func Ask(ctx context.Context, question string) (string, error) {
 	return strings.TrimSpace(line), nil
 }
 
+// Line is Ask for a ceremony: what was typed before the question is no answer, and the answer is seen also while the terminal is Quiet.
+func Line(ctx context.Context, question string) (string, error) {
+	tty, err := open(question)
+	if err != nil {
+		return "", err
+	}
+	defer tty.Close()
+	fd := int(tty.Fd())
+	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	if err != nil {
+		return "", fmt.Errorf("preparing the terminal: %w", err)
+	}
+	seen := *before
+	seen.Lflag |= unix.ECHO
+	if err := unix.IoctlSetTermios(fd, unix.TCSETSF, &seen); err != nil {
+		return "", fmt.Errorf("preparing the terminal: %w", err)
+	}
+	line, err := Ask(ctx, question)
+	if err != nil {
+		_, _ = io.WriteString(tty, "\n") // nobody has pressed Enter
+	}
+	return line, errors.Join(err, unix.IoctlSetTermios(fd, unix.TCSETS, before))
+}
+
+// Clear empties the screen, and what can be scrolled back where the terminal allows it.
+func Clear() {
+	if tty, err := open(""); err == nil {
+		_, _ = io.WriteString(tty, "\x1b[H\x1b[2J\x1b[3J") // nothing else could be done
+		_ = tty.Close()
+	}
+}
+
 // readHidden reads a line character by character, as a terminal in raw mode gives it, into memory that is never copied.
 func readHidden(r io.Reader) ([]byte, error) {
 	answer := make([]byte, 0, maxAnswer)

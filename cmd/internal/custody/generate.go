@@ -1,0 +1,127 @@
+package custody
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+type genesisFlags struct {
+	identityFlags
+	Opening
+	o          Options
+	custodians []string
+}
+
+func genesisCommand(env Env) *cobra.Command {
+	var f genesisFlags
+	cmd := &cobra.Command{
+		Use: "generate [--threshold K --custodian CARD…] [--identity FILE…]", Aliases: []string{"genesis"},
+		Short: "Make the master key, and give each custodian a share of it",
+		Long: `An administrator opens the ceremony with --threshold and --custodian. Then every custodian takes part with --identity, each on their own machine. The program adds randomness to the key, verifies the share, and stores it in the identity file.
+
+Choose more people than the threshold: a lost share can be replaced only while as many as the threshold are left.
+
+Before anything is signed you see the custodians, the nodes, and sixteen words that everybody must see alike. In scripts, give the words or the hash with --roster.
+
+If you are interrupted, run the same command again. See: conclave help new-custodian`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.check(); err != nil {
+				return err
+			}
+			held, err := holdGenesis(cmd, env, &f)
+			if err != nil {
+				return err
+			}
+			return env.PrintText(newCeremonyView(held), afterGenesis(ceremonyOf(held), f.files))
+		},
+	}
+	cmd.Flags().Uint32Var(&f.Threshold, "threshold", 0, "open the ceremony: how many custodians unseal")
+	cmd.Flags().StringArrayVar(&f.custodians, "custodian", nil, "public card `file` of a custodian (repeatable)")
+	cmd.Flags().DurationVar(&f.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
+	registerDealing(cmd, &f.o, &f.Exception)
+	f.register(cmd)
+	return cmd
+}
+
+// registerDealing adds the flags of every ceremony that deals shares.
+func registerDealing(cmd *cobra.Command, o *Options, exception *string) {
+	cmd.Flags().StringVar(exception, "exception", "", "why one person may have two shares, or be the superior of enough custodians; all see it, and the log keeps it")
+	cmd.Flags().StringVar(&o.Roster, "roster", "", "the `words` or the hash that the ceremony must have; without it you are asked")
+	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false, "do what can be done now, and say who is next; run it again when they have been")
+}
+
+func (f *genesisFlags) check() error {
+	switch {
+	case f.Threshold == 0 && len(f.files) == 0:
+		return badUsage("give --threshold and --custodian to open the ceremony, --identity to take part, or both")
+	case (f.Threshold > 0) != (len(f.custodians) > 0):
+		return badUsage("--threshold and --custodian go together")
+	case f.Threshold == 0 && f.Exception != "":
+		return badUsage("--exception is for who opens the ceremony")
+	case int(f.Threshold) > len(f.custodians):
+		return badUsage("a threshold of %d cannot be met by %d custodians", f.Threshold, len(f.custodians))
+	case f.TTL < 0:
+		return badUsage("--ttl must not be negative")
+	}
+	return nil
+}
+
+func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (held *vaultpb.Ceremony, err error) {
+	ctx := cmd.Context()
+	if f.Custodians, err = readCards(f.custodians); err != nil {
+		return nil, err
+	}
+	holders, wipe, err := f.open(env)
+	defer wipe()
+	if err != nil {
+		return nil, err
+	}
+	if f.Threshold > 0 {
+		api, err := dialAs(ctx, env, nil)
+		if err != nil {
+			return nil, err
+		}
+		if held, err = StartGenesis(ctx, api, f.Opening); err != nil {
+			return nil, err
+		}
+		progress(env).sayf("ceremony %s is open", held.GetId())
+		if int(f.Threshold) == len(f.Custodians) {
+			warn(env.Stderr(), "warning: all %d custodians will be needed, so one lost identity file loses every key for good; better end this ceremony, and open one with more custodians than the threshold", f.Threshold)
+		}
+	}
+	if len(holders) == 0 {
+		return held, nil
+	}
+	api, err := dialAs(ctx, env, holders)
+	if err != nil {
+		return nil, err
+	}
+	if interactive(cmd) || f.Threshold == 0 { // who opens it knows whom he chose
+		f.o.Confirm = func(ctx context.Context, question string) error {
+			return inScripts(confirm(env)(ctx, question), "--roster WORDS")
+		}
+	}
+	return Genesis(ctx, api, holders, f.o, progress(env))
+}
+
+// afterGenesis is for who opened the ceremony (files is empty), or took part in it.
+func afterGenesis(c fsm.Ceremony, files []string) string {
+	r := c.Roster
+	switch {
+	case c.Phase == fsm.PhaseDone:
+		return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodianNames(r)) +
+			whatYouHold(files, fmt.Sprintf("%d custodians open the cluster. You do it with:\n\n  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
+	case len(files) > 0:
+		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n", timeLeft(c, time.Now()))
+	}
+	return fmt.Sprintf("The ceremony is open %s. Now tell %s to run:\n\n  conclave ceremony generate --identity FILE\n\n"+
+		"They read these words to each other. On each node's machine, \"conclave health --config FILE\" shows them, too:%s\n", timeLeft(c, time.Now()), custodianNames(r), wordsOf(r))
+}

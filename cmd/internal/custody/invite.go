@@ -1,0 +1,272 @@
+package custody
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// A custodian's three files have three endings, so that nobody sends the wrong one.
+const inviteEnding, identityEnding, cardEnding = ".invite", ".identity", ".card"
+
+func inviteCommand(env Env) *cobra.Command {
+	var f identityFlags
+	var dir, note string
+	var addresses []string
+	cmd := &cobra.Command{
+		Use:   "invite NAME…",
+		Short: "Write the one file that each new custodian needs",
+		Long: `Write NAME.invite for each person. It says where the cluster is and what to do, and has no secret: mail is good enough. Each answers with a card.
+
+An administrator invites, or a custodian with --identity. A NAME is short, in small letters, and stands in every list from then on.`,
+		Example: `  conclave ceremony invite alice bob carol --note "Tuesday at 10, by telephone: 555 0100"`,
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			files := each(names, func(name string) string { return filepath.Join(dir, name+inviteEnding) })
+			for _, name := range names {
+				if err := ceremony.CheckName(fsm.CustodianName(name)); err != nil {
+					return badUsage("%v", err)
+				}
+			}
+			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(files...)); err != nil {
+				return err
+			}
+			v, err := f.invitation(cmd.Context(), env)
+			if err != nil {
+				return f.orAsCustodian(err, "conclave ceremony invite NAME")
+			}
+			if len(addresses) > 0 {
+				v.Addresses = addresses
+			}
+			for i, name := range names {
+				v.Name = fsm.CustodianName(name)
+				text, err := v.Encode(letter(v, note))
+				if err != nil {
+					return badUsage("%v", err)
+				}
+				if err := wholefile.Create(files[i], text, 0o644); err != nil {
+					return err
+				}
+			}
+			next := "conclave ceremony generate --threshold K --custodian " + strings.Join(names, cardEnding+" --custodian ")
+			if v.Purpose != fsm.PurposeGenesis {
+				next = "conclave ceremony change-custodians --identity FILE --reason TEXT --add " + strings.Join(names, cardEnding+" --add ")
+			}
+			return env.PrintText(map[string]any{"invitations": files, "addresses": v.Addresses},
+				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n", strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, cardEnding))
+		},
+	}
+	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the files")
+	cmd.Flags().StringVar(&note, "note", "", "when and where the ceremony is, and whom to call")
+	cmd.Flags().StringSliceVar(&addresses, "reach-at", nil, "`addresses` at which custodians reach the nodes, if not those that the nodes advertise")
+	f.register(cmd)
+	return cmd
+}
+
+// invitation asks the cluster for what all its invitations say.
+func (f *identityFlags) invitation(ctx context.Context, env Env) (v ceremony.Invitation, err error) {
+	holders, wipe, err := f.open(env)
+	defer wipe()
+	if err != nil {
+		return v, err
+	}
+	conn, err := connect(ctx, env, holders)
+	if err != nil {
+		return v, err
+	}
+	api := vaultpb.NewClusterClient(conn)
+	s, err := api.Status(ctx, &vaultpb.StatusRequest{})
+	if err != nil {
+		return v, fmt.Errorf("asking for the nodes: %w", err)
+	}
+	authority, err := api.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
+	if err != nil {
+		return v, fmt.Errorf("asking for the cluster's authority: %w", err)
+	}
+	v.Contact = ceremony.Contact{ClusterID: s.GetCluster(), Addresses: each(s.GetNodes(), (*vaultpb.NodeStatus).GetAddr), Authority: authority.GetCertificate()}
+	if v.Purpose = fsm.PurposeCustodians; s.GetMasterGeneration() == 0 {
+		v.Purpose = fsm.PurposeGenesis
+	}
+	return v, nil
+}
+
+// joinCommand is what an invited custodian runs on the day.
+func joinCommand(p fsm.Purpose, identity string) string {
+	return fmt.Sprintf("conclave ceremony %s --identity %s", cmp.Or(commandOf[p], string(p)), identity)
+}
+
+// letter is the part of an invitation that people read.
+func letter(v ceremony.Invitation, note string) string {
+	if note != "" {
+		note = "From who invites you: " + quote.Line(note) + "\n\n"
+	}
+	return fmt.Sprintf(`You are asked to be a custodian of a key vault, under the name %[1]s.
+
+You will hold one share of its master key. Your share alone opens nothing.
+Together with other custodians you open the vault after all its machines were
+off, which may be at night. You need the program conclave, and this file.
+
+%[2]s1. Now, on your own computer. It asks who you are, and for a passphrase:
+
+     conclave custodian accept %[1]s%[3]s
+
+2. Send %[1]s%[4]s to who invited you. Never send %[1]s%[5]s to anybody.
+
+3. When you are told that the ceremony is open, call the other custodians, and:
+
+     %[6]s
+
+   It shows sixteen words. Say yes only if everybody reads you the same ones.
+
+To read first: conclave help new-custodian
+To practise, with nothing at stake: conclave rehearse
+
+Cluster: %[7]s
+Nodes: %[8]s
+`, v.Name, note, inviteEnding, cardEnding, identityEnding, joinCommand(v.Purpose, string(v.Name)+identityEnding), v.ClusterID, strings.Join(v.Addresses, " "))
+}
+
+func readInvitation(path string) (ceremony.Invitation, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return ceremony.Invitation{}, badUsage("reading the invitation: %v", err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, ceremony.MaxInvitation))
+	defer clear(text) // it may be an identity, given by mistake
+	v, bad := ceremony.ParseInvitation(text)
+	if err = cmp.Or(err, bad); err != nil {
+		return v, badUsage("%s: %v", path, err)
+	}
+	return v, nil
+}
+
+// declarationFlags are what a custodian says of himself.
+type declarationFlags struct{ fsm.Declaration }
+
+// nobody is the superior of who has none.
+const nobody = "nobody"
+
+func (f *declarationFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.Person, "person", "", "your full `name`")
+	cmd.Flags().StringVar(&f.Organisation, "organisation", "", "the `name` of the company or body that you work for")
+	cmd.Flags().StringVar(&f.Superior, "superior", "", "the full `name` of the person to whom you report, or "+nobody)
+}
+
+// ask has a person say what no flag has said.
+func (f *declarationFlags) ask(cmd *cobra.Command, env Env) (err error) {
+	for _, q := range []struct {
+		answer   *string
+		question string
+	}{
+		{&f.Person, "Your full name"},
+		{&f.Organisation, "The company or body that you work for"},
+		{&f.Superior, "The full name of the person you report to, or the word " + nobody},
+	} {
+		for try := 0; *q.answer == ""; try++ {
+			if !interactive(cmd) || try == maxTries {
+				return badUsage("the other custodians must know who you are: give --person, --organisation and --superior")
+			}
+			if *q.answer, err = env.Ask(cmd.Context(), q.question); err != nil {
+				return err
+			}
+			if err := (fsm.Declaration{Person: *q.answer}).Valid(); err != nil {
+				warn(env.Stderr(), "%v", err)
+				*q.answer = ""
+			}
+		}
+	}
+	return nil
+}
+
+func (f *declarationFlags) set(id *ceremony.Identity) error {
+	if strings.EqualFold(f.Superior, nobody) {
+		f.Superior = ""
+	}
+	if err := id.Declare(f.Declaration); err != nil {
+		return badUsage("%v", err)
+	}
+	return nil
+}
+
+func acceptCommand(env Env) *cobra.Command {
+	var dir, existing string
+	var declared declarationFlags
+	var phrase passphraseFlags
+	cmd := &cobra.Command{
+		Use:   "accept NAME.invite",
+		Short: "Answer an invitation: make your identity and your card",
+		Long: `Make NAME.identity, which is secret and will hold your share, and NAME.card, which you send back. The identity knows where the cluster is, so you need no other file.
+
+You are asked for your name, your organisation and your superior. The other custodians see these before they sign. A ceremony is refused if one person would have two shares, or be the superior of enough custodians to open the vault.
+
+If the nodes have moved, get a new invitation, and give your identity with --identity: it learns the addresses, and nothing else changes.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v, err := readInvitation(args[0])
+			if err != nil {
+				return err
+			}
+			if existing != "" {
+				return meet(env, existing, &phrase, v)
+			}
+			base := filepath.Join(dir, string(v.Name))
+			if _, err := os.Stat(base + identityEnding); err == nil {
+				return badUsage("you have %s already, and it may hold a share. If it is to be replaced, make the new one in another folder: --out FOLDER", base+identityEnding)
+			}
+			id, err := ceremony.NewIdentity(string(v.Name))
+			if err != nil {
+				return err
+			}
+			defer id.Wipe()
+			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(base+identityEnding, base+cardEnding), id.Meet(v.Contact)); err != nil {
+				return err
+			}
+			if err := declared.ask(cmd, env); err != nil {
+				return err
+			}
+			if err := declared.set(id); err != nil {
+				return err
+			}
+			view, err := writeIdentity(cmd, env, id, base+identityEnding, base+cardEnding, &phrase)
+			if err != nil {
+				return err
+			}
+			return env.PrintText(view, fmt.Sprintf("\n1. Send %s to who invited you. It has no secret.\n\n2. Keep %s to yourself. It has no share yet, so do not copy it yet.\n\n"+
+				"3. When you are told that the ceremony is open:\n\n  %s\n", view.Public, view.Identity, joinCommand(v.Purpose, view.Identity)))
+		},
+	}
+	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the two files")
+	cmd.Flags().StringVar(&existing, "identity", "", "identity `file` that you have already, and that is to learn where the cluster is")
+	declared.register(cmd)
+	phrase.register(cmd)
+	return cmd
+}
+
+// meet tells an identity where its cluster is.
+func meet(env Env, path string, phrase *passphraseFlags, v ceremony.Invitation) error {
+	h, err := phrase.openOne(env, path)
+	if err != nil {
+		return err
+	}
+	defer h.Wipe()
+	if _, member := h.Pinned(v.ClusterID); h.Name() != v.Name || !member && len(h.Pins()) > 0 {
+		return badUsage("the invitation is for %s and cluster %s, and %s is not: leave --identity out to make a new identity", v.Name, v.ClusterID, path)
+	}
+	if err := h.change(func(id *ceremony.Identity) error { return id.Meet(v.Contact) }); err != nil {
+		return err
+	}
+	return env.PrintText(identityView(h.Identity), fmt.Sprintf("%s now finds the cluster at %s.\n", path, strings.Join(v.Addresses, ", ")))
+}

@@ -1,0 +1,155 @@
+package custody
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/minutes"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// minutesView is the answer of both commands.
+type minutesView struct {
+	Ceremony fsm.CeremonyID `json:"ceremony"`
+	Purpose  fsm.Purpose    `json:"purpose"`
+	Outcome  fsm.Phase      `json:"outcome"`
+	Cluster  string         `json:"cluster"`
+	SignedBy fsm.NodeID     `json:"signed_by"`
+	SHA256   string         `json:"sha256"`
+	Files    []string       `json:"files"`
+}
+
+func newMinutesView(v minutes.Verified, files ...string) minutesView {
+	return minutesView{v.Ceremony, v.Purpose, v.Outcome, v.Cluster, v.Node, v.Sum.String(), files}
+}
+
+func writePage(v minutes.Verified, path string) error {
+	var page bytes.Buffer
+	if err := v.Page(&page); err != nil {
+		return err
+	}
+	return wholefile.Create(path, page.Bytes(), 0o644)
+}
+
+func notVerified(format string, args ...any) error {
+	return kind.New(kind.NotVerified, fmt.Sprintf(format, args...), nil)
+}
+
+func minutesCommand(env Env) *cobra.Command {
+	var f identityFlags
+	var out, place string
+	cmd := &cobra.Command{
+		Use:   "minutes [ID]",
+		Short: "Write the signed minutes of a ceremony, and a page to print",
+		Long: `Write NAME.json, which a node signs, and NAME.html, which people print and sign in ink. Without an ID they are of the ceremony that ended last; "conclave ceremony list" has the others.
+
+Administrators, auditors and custodians (--identity) may ask. The minutes have no secret. See: conclave help minutes`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {
+				reply, err := api.GetMinutes(cmd.Context(), &vaultpb.GetMinutesRequest{Id: append(args, "")[0], Place: place})
+				if err != nil {
+					return f.orAsCustodian(fmt.Errorf("asking for the minutes: %w", err), "conclave ceremony minutes")
+				}
+				v, err := minutes.Verify(reply.GetMinutes())
+				if err != nil {
+					return notVerified("%v", err)
+				}
+				if out == "" {
+					out = fmt.Sprintf("minutes-%x", v.Sum[:4])
+				}
+				file, page := out+".json", out+".html"
+				if err := vacant(file, page); err != nil {
+					return err
+				}
+				if err := wholefile.Create(file, reply.GetMinutes(), 0o644); err != nil {
+					return err
+				}
+				if err := writePage(v, page); err != nil {
+					return err
+				}
+				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s. Print %s, and have it signed. Keep %s with it. Anybody can check that without the cluster:\n\n  conclave ceremony verify-minutes %[4]s\n",
+					v.Purpose, v.Ceremony, page, file))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&out, "out", "", "`name` of the two files, without an ending")
+	cmd.Flags().StringVar(&place, "place", "", "where the ceremony was held")
+	f.register(cmd)
+	return cmd
+}
+
+func readMinutes(path string) (minutes.Verified, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return minutes.Verified{}, badUsage("%v", err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, minutes.MaxFile+1))
+	if err != nil {
+		return minutes.Verified{}, badUsage("%v", err)
+	}
+	v, err := minutes.Verify(text)
+	if err != nil {
+		return v, notVerified("%s: %v", path, err)
+	}
+	return v, nil
+}
+
+func verifyMinutesCommand(env Env) *cobra.Command {
+	var identity IdentityFlag
+	var words, page string
+	cmd := &cobra.Command{
+		Use:   "verify-minutes FILE",
+		Short: "Check signed minutes, without the cluster",
+		Long: `Check that the file is unchanged, that a node of the roster has signed it, and that the custodians have signed what it says they did.
+
+Anybody can make a cluster of his own, and good minutes of it. So say which cluster is meant: by the words of one of its ceremonies, as the custodians or "conclave health" have them, or by your identity. Without either you are shown the words, and asked.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v, err := readMinutes(args[0])
+			if err != nil {
+				return err
+			}
+			h, err := identity.Open(env)
+			switch {
+			case err != nil:
+				return err
+			case h != nil:
+				defer h.Wipe()
+				if err := h.CheckRoot(v.Cluster, v.Chain); err != nil {
+					return notVerified("%s is not of your cluster: %v", args[0], err)
+				}
+			case words == "":
+				err = confirm(env)(cmd.Context(), "The signatures are good. They are of the cluster whose roster has these words:"+wordsOf(v.Chain[len(v.Chain)-1])+
+					"\n\nDo a custodian's notes, or \"conclave health\" on one of your nodes, show the same?")
+				if err != nil {
+					return inScripts(err, "--roster WORDS")
+				}
+			}
+			if words != "" && !slices.ContainsFunc(v.Chain, func(r fsm.Roster) bool { return ceremony.IsFingerprint(words, fsm.RosterHash(r)) }) {
+				return notVerified("no roster in %s has these words: it is of another cluster, or older than the words", args[0])
+			}
+			if page != "" {
+				if err := writePage(v, page); err != nil {
+					return err
+				}
+			}
+			return env.PrintText(newMinutesView(v, args[0]), fmt.Sprintf("The minutes are good: %s ceremony %s, %s, signed by node %s. A page that was printed of them has this SHA-256:\n\n  %s\n",
+				v.Purpose, v.Ceremony, v.Outcome, v.Node, v.Sum))
+		},
+	}
+	cmd.Flags().StringVar(&words, "roster", "", "the `words` or the hash of one of the cluster's rosters")
+	cmd.Flags().StringVar(&page, "page", "", "write the page to print into this new `file`")
+	identity.Register(cmd, "a custodian's identity `file`, which knows its cluster")
+	return cmd
+}

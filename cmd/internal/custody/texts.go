@@ -1,0 +1,71 @@
+package custody
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// What custodians read is plain lines, top to bottom, for 80 columns and 24 rows. Nothing moves or has a colour, so a screen reader says it as it stands.
+
+// screenRows leaves a question two of those rows: for the answer, and for the line break after it.
+const screenRows = 22
+
+// Words are those of a ceremony, with between after the first eight.
+func Words(c *vaultpb.Ceremony, between string) string {
+	return ceremony.Words(fsm.RosterHash(rosterOf(c.GetRoster())), between)
+}
+
+// wordsOf is a roster's hash within a text, on two lines of its own.
+func wordsOf(r fsm.Roster) string { return "\n\n  " + ceremony.Words(fsm.RosterHash(r), "\n  ") }
+
+// introduce says who custodians are by their own cards, one to a line.
+func introduce(all []fsm.Custodian) string {
+	return strings.Join(each(all, func(c fsm.Custodian) string {
+		d := c.Declared
+		if d == (fsm.Declaration{}) {
+			return fmt.Sprintf("    %s (the card says nothing more)\n", c.Name)
+		}
+		return "    " + quote.Line(fmt.Sprintf("%s: %s, %s; reports to %s", c.Name, cmp.Or(d.Person, "no full name"), cmp.Or(d.Organisation, "no organisation"), cmp.Or(d.Superior, "nobody"))) + "\n"
+	}), "")
+}
+
+// excuse is the lines about a roster's exception; empty if it has none.
+func excuse(r fsm.Roster) string {
+	if why := r.Dependence(); why != "" {
+		return fmt.Sprintf("  Beware: %s.\n  The reason given: %s\n", quote.Line(why), cmp.Or(quote.Line(r.Exception), "none"))
+	}
+	return ""
+}
+
+// timeLeft says how long a ceremony stays open.
+func timeLeft(c fsm.Ceremony, now time.Time) string {
+	end := c.ExpiresAt.Time()
+	left := fmt.Sprintf("%.0f min", max(0, math.Ceil(end.Sub(now).Minutes())))
+	if end.Sub(now) > 2*time.Hour {
+		left = fmt.Sprintf("%.0f hours", end.Sub(now).Hours())
+	}
+	return fmt.Sprintf("until %s (%s from now)", end.Local().Format("15:04 MST"), left)
+}
+
+// whatYouHold is the three things that a custodian must know when he has got a share.
+func whatYouHold(files []string, next string) string {
+	return fmt.Sprintf("1. Your share is now in %s. Copies of that file made before now are worthless to you.\n\n"+
+		"2. Copy it to two places that only you reach. Keep its passphrase somewhere else.\n\n3. Next, %s\n", strings.Join(files, " and "), next)
+}
+
+// inScripts names the flag that answers a question, unless a person has answered it.
+func inScripts(err error, flag string) error {
+	if err == nil || errors.Is(err, ErrCeremony) && !errors.Is(err, errNobody) || errors.Is(err, ErrShown) {
+		return err
+	}
+	return fmt.Errorf("%w; in scripts: %s", err, flag)
+}
