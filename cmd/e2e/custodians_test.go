@@ -92,11 +92,13 @@ func (o *sitter) sees(text string) (since string) {
 	}
 }
 
+var beforeClearing = regexp.MustCompile(`(?s)^.*\x1b\[3J`)
+
 // answers waits for the end of a question, which must fit the screen, and returns it.
 func (o *sitter) answers(question, answer string) string {
 	o.t.Helper()
-	asked := o.sees(question)
-	if lines := strings.Split(asked, "\n"); len(lines) > 26 || slices.ContainsFunc(lines, func(l string) bool { return utf8.RuneCountInString(l) > 80 && !strings.Contains(l, "Line ") }) {
+	asked := beforeClearing.ReplaceAllString(o.sees(question), "")
+	if lines := strings.Split(asked, "\n"); len(lines) > 26 || slices.ContainsFunc(lines, func(l string) bool { return utf8.RuneCountInString(l) > 80 }) {
 		o.t.Errorf("this does not fit:\n%s", asked)
 	}
 	_, err := o.keys.WriteString(answer + "\r")
@@ -199,7 +201,7 @@ func TestNewCustodians(t *testing.T) {
 	for name, o := range people {
 		o.ends(0, "Your share is now in "+name+".identity", "worthless", "passphrase somewhere else", "conclave unseal")
 	}
-	alice.runs(says(t, page, "unseal")...).opens().ends(0, "1 more of the custodians bob, carol, until")
+	alice.runs(says(t, page, "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol), until")
 
 	b := manual(t, "minutes.md")
 	carol.runs(append(b.next("ceremony minutes"), "--identity", "carol.identity")...).opens().ends(0, "genesis.html")

@@ -187,7 +187,7 @@ func TestPassphrases(t *testing.T) {
 	if shown["card"] != made["card"] || shown["encrypted"] != true {
 		t.Errorf("%v", shown)
 	}
-	e.answers = []string{""}
+	e.answers = []string{"", "", "", "", ""} // five tries
 	if err := e.run("custodian", "show", path); !errors.Is(err, ceremony.ErrPassphrase) || len(e.answers) > 0 {
 		t.Errorf("an empty answer: %v", err)
 	}
@@ -311,7 +311,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 		}
 	}
 	hash, known := fsm.ParseFingerprint(open["roster_sha256"].(string))
-	says("alice, bob take part", "conclave ceremony generate --identity FILE", hash.Spoken("\n  "))
+	says("tell alice, bob", "conclave ceremony generate --identity FILE", ceremony.Words(hash, "\n  "))
 	if !known {
 		t.Errorf("%v", open["roster_sha256"])
 	}
@@ -323,7 +323,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 	if done["phase"] != "done" || done["master_generation"] != 1.0 {
 		t.Errorf("%v", done)
 	}
-	says("alice, bob has a share", "any 2 of them", "conclave ceremony unseal --identity "+filepath.Join(dir, "alice"))
+	says("Any 2 of alice, bob", "worthless", "conclave unseal --identity "+filepath.Join(dir, "alice"))
 	if strings.Contains(string(mustJSON(t, done)), "ciphertext") {
 		t.Error("sealed shares are printed")
 	}
@@ -333,7 +333,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 		t.Errorf("%v", shown)
 	}
 	e.must("ceremony", "unseal", "--identity", filepath.Join(dir, "alice"))
-	says("Still sealed: n1. Next, 1 more of the custodians", "conclave ceremony unseal --identity FILE")
+	says("Still sealed: n1. Next, 1 more of the custodians (bob), until", "conclave unseal --identity FILE")
 	unsealed := e.must(append([]string{"ceremony", "unseal"}, identities...)...)
 	says("Unsealed: n1.")
 	if n := unsealed["nodes"].([]any)[0].(map[string]any); n["unsealed"] != true {
@@ -392,7 +392,7 @@ func TestTheCardIsNoIdentity(t *testing.T) {
 	e := &terminal{t: t}
 	path := filepath.Join(t.TempDir(), "alice.id")
 	e.must("custodian", "new", "--name", "alice", "--out", path)
-	if _, err := custody.OpenHolder(path+".pub", nil); !isUsage(err) || !strings.Contains(err.Error(), "without .pub") {
+	if _, err := custody.OpenHolder(path+".pub", nil); !isUsage(err) || !strings.Contains(err.Error(), "is the public card of alice") {
 		t.Errorf("the card: %v", err)
 	}
 	pipe := path + ".pipe"

@@ -739,7 +739,7 @@ func TestAnIdentityThatCannotBeWritten(t *testing.T) {
 	says("before the ceremony", err)
 	free()
 	_, err = custody.Genesis(within(t), c.api, p.holders, quick(), func(said string) {
-		if strings.Contains(said, "sent its contribution") {
+		if strings.Contains(said, "sent the contribution") {
 			block()
 		}
 	})

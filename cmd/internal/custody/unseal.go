@@ -148,7 +148,10 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 	absent.Custodians = slices.DeleteFunc(slices.Clone(absent.Custodians), func(who fsm.Custodian) bool {
 		return who.Name == h.Name() || slices.ContainsFunc(c.Verdicts, func(v fsm.ShareVerdict) bool { return v.Custodian == who.Name && v.Accepted })
 	})
-	u.report.Ceremony, u.report.others = string(id), strings.TrimRight(" "+custodianNames(absent), " ")+", "+timeLeft(c, u.o.Now())
+	u.report.Ceremony, u.report.others = string(id), ", "+timeLeft(c, u.o.Now())
+	if len(absent.Custodians) > 0 {
+		u.report.others = " (" + custodianNames(absent) + ")" + u.report.others
+	}
 	return u.judge(h.Name(), c, reply.GetVerdicts())
 }
 
