@@ -180,10 +180,13 @@ func (c *Ceremony) undo(x *execution) {
 	c.Deal, x.state.master = &deal, &m
 }
 
-// Exposure says who can open the master without as many custodians in force as the threshold, because of a change that was aborted; empty: nobody.
+// Exposure says who can open the master without as many custodians in force as the threshold; empty: nobody is known to.
 func (cs Ceremonies) Exposure() string {
 	roster, _ := cs.state.Roster()
 	m, _ := cs.state.Master()
+	if m.Copied != "" {
+		return fmt.Sprintf("a second process got the master of node %s while that ran: somebody has a copy of its disk and its PIN (conclave help machine-stolen)", m.Copied)
+	}
 	for _, u := range m.Undone {
 		var names []CustodianName
 		outsiders := uint32(0)

@@ -174,6 +174,7 @@ type Master struct {
 	Rotation    *Rotation  `cbor:"8,keyasint,omitempty"`  // nil: it is the first
 	Drills      []Drill    `cbor:"9,keyasint,omitempty"`  // since the shares were dealt
 	Undone      []Undone   `cbor:"10,keyasint,omitempty"` // since it was made; at most MaxCeremonies
+	Copied      NodeID     `cbor:"11,keyasint,omitempty"` // a node whose copy has got this master while the node itself ran
 }
 
 // Undone is a change that was aborted after its shares had been dealt. Those shares open the master all the same.

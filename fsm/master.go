@@ -8,7 +8,7 @@ import (
 // Rotation is the way from the former generation of the master to the one in force. Keys are rewrapped, a backup is saved, and then every node erases the former one.
 type Rotation struct {
 	From uint32 `cbor:"1,keyasint,omitempty"` // the former generation
-	// Former are its three keys, encrypted under the master in force: the new shares alone open every key, at each moment of the rotation. Nil once it is retired.
+	// Former are its three keys, encrypted under the master in force: the new shares alone open every key, at each moment of the rotation. Nil once no key needs it.
 	Former   []byte   `cbor:"2,keyasint,omitempty"`
 	Check    [][]byte `cbor:"3,keyasint,omitempty"` // its check values
 	Versions uint64   `cbor:"4,keyasint,omitempty"` // how many were wrapped under it
@@ -115,7 +115,7 @@ func (c Ceremony) putInForce(x *execution) {
 	action := Action("master.activate")
 	switch c.Purpose {
 	case PurposeCustodians:
-		action, m.Undone = "master.reshare", before.Undone
+		action, m.Undone, m.Copied = "master.reshare", before.Undone, before.Copied
 		if r := m.Rotation; r != nil && r.Retired == 0 { // the backup that retires the former master must open with these shares
 			next := *r
 			next.Last, m.Rotation = x.index, &next
@@ -206,7 +206,9 @@ func (c RewrapKeys) apply(x *execution) error {
 	if r.Begun == 0 {
 		r.Begun, r.Versions = x.index, uint64(before)
 	}
-	r.Last, r.By = x.index, c.Node
+	if r.Last, r.By = x.index, c.Node; left == 0 {
+		r.Former = nil // else the backup that retires the former master would have it
+	}
 	r.put(x)
 	x.emit(Event{Subject: clusterSubject, Detail: fmt.Sprintf("node=%s generation=%d versions=%d left=%d", c.Node, c.Generation, before-left, left)})
 	return nil
@@ -226,6 +228,9 @@ func (c RewrapKeys) check(x *execution) error {
 		if err := validWrapped(w.Blob, w.MAC); err != nil {
 			return err
 		}
+	}
+	if ready, waiting := x.state.Rotation().Ready(x.state); x.state.Rotation().Begun == 0 && len(ready) <= len(waiting) { // each has checked Rewrapper against the master
+		return refuse(CodeConflict, "rewrapping begins when most nodes have master generation %d; %s do not", c.Generation, joined(waiting))
 	}
 	if !verified(Custodian{SigningKey: x.state.Rotation().Rewrapper}, c.Message(), c.Signature) {
 		return refuse(CodeDenied, "the rewrapping is not signed with master generation %d", c.Generation)
@@ -253,7 +258,7 @@ func (c RetireMaster) apply(x *execution) error {
 		return refuse(CodeConflict, "the backup is of index %d, and keys were rewrapped or shares dealt until index %d: save a new one", c.Index, r.Last)
 	}
 	next := *r
-	next.Former, next.Retired, next.Destruction.BegunAt = nil, x.index, x.state.now
+	next.Retired, next.Destruction.BegunAt = x.index, x.state.now
 	next.put(x)
 	x.state.cluster.ErasedAt = x.index // also a node that is away erases its disk before it serves
 	x.emit(Event{Subject: clusterSubject, Detail: fmt.Sprintf("generation=%d backup=%x backup_index=%d", r.From, c.Backup, c.Index)})

@@ -214,6 +214,8 @@ func TestRotationOfTheMaster(t *testing.T) {
 	if _, now := s.m.State().Incumbent("n1"); now != since || !slices.Equal(ready, []fsm.NodeID{"n1"}) || len(waiting) != 2 {
 		t.Errorf("incumbent since %d and %d; ready %v, waiting %v", since, now, ready, waiting)
 	}
+	s.expect(fsm.CodeConflict, rewrap("n1", 2, "a")) // by one node of three
+	s.must(s.opens("n3", 2, true))
 	empty := rewrap("n1", 2, "a")
 	empty.Versions[0].Blob = nil
 	s.expect(fsm.CodeInvalid, empty)
@@ -277,6 +279,7 @@ func TestARewrapOutdatesNoRequest(t *testing.T) {
 	order := fsm.ChangeKey{Name: "a", Action: fsm.ActionDeactivate, Reason: "test"}
 	s.by(custodian("ada"), fsm.CodeOK, s.verdict(custodian("ada"), s.asks(order), true))
 	s.must(s.opens("n1", 2, true))
+	s.must(s.opens("n3", 2, true))
 	s.must(rewrap("n1", 2, "a"))
 	s.must(order)
 }
@@ -377,6 +380,7 @@ func TestARewrappingTakesTheNewMaster(t *testing.T) {
 	s := openCluster(t)
 	s.must(newKey("k", 1))
 	s.redeal(s.change(true, 2, "ada", "bo", "cy"))
+	s.must(s.opens("n1", 2, true))
 	s.must(s.opens("n3", 2, true)) // says who has the node's disk and PIN
 	junk := rewrap("n3", 2, "k")
 	junk.Versions[0].Blob = []byte{1}
@@ -415,10 +419,24 @@ func TestTheBackupThatRetiresAMasterOpensWithTheSharesInForce(t *testing.T) {
 	s := openCluster(t)
 	s.redeal(s.change(true, 2, "ada", "bo", "cy"))
 	s.must(s.opens("n1", 2, true))
+	s.must(s.opens("n3", 2, true))
 	s.must(rewrap("n1", 2))
+	if s.m.State().Rotation().Former != nil {
+		t.Error("a backup would have the former master")
+	}
 	retire := fsm.RetireMaster{Generation: 1, Backup: [32]byte{1}, Index: s.index}
 	s.redeal(s.change(false, 2, "ada", "bo"))
 	s.expect(fsm.CodeConflict, retire)
 	retire.Index = s.index
 	s.must(retire)
+}
+
+func TestAProcessThatOutlivesItsRestartKeyExposesTheMaster(t *testing.T) {
+	s := openCluster(t)
+	s.must(fsm.ReturnRestartKey{Key: fsm.RestartKey{Node: "n2", Boot: "boot-n2", Made: s.index}, To: "copy", By: "n1"})
+	s.must(s.opens("n2", 1, true))
+	s.redeal(s.change(false, 2, "ada", "bo"))
+	if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "node n2") {
+		t.Errorf("%q", said)
+	}
 }

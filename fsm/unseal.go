@@ -150,6 +150,10 @@ func (c RecordNodeUnsealed) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
+	if c.Serving && n.Restart != nil && n.Restart.Made >= n.OpenedAt && n.Restart.To != c.Boot && n.Generation == x.state.cluster.MasterGeneration {
+		m := *x.state.master // this process lives, and another one has got its restart key
+		m.Copied, x.state.master = n.ID, &m
+	}
 	n.Generation, n.OpenedAt = c.Generation, x.index
 	if !c.Serving {
 		n.UnsealedBoot, n.UnsealedAt = c.Boot, x.index

@@ -115,6 +115,9 @@ func (l life) together(commands ...[]string) {
 			l.Fatal(o)
 		}
 	}
+	minutes := filepath.Join(l.TempDir(), "minutes")
+	l.admin.ok(l, "ceremony", "minutes", l.admin.field(l, "id", "ceremony", "status", "--purpose", commands[0][1]), "--out", minutes)
+	l.admin.ok(l, "ceremony", "verify-minutes", minutes+".json", "--roster", shown[1]+" "+shown[2])
 }
 
 func (l life) rotates() {

@@ -5419,7 +5419,7 @@ type StatusReply struct {
 	UnsealedDatacenter  string                 `protobuf:"bytes,30,opt,name=unsealed_datacenter,json=unsealedDatacenter,proto3" json:"unsealed_datacenter,omitempty"`    // where all unsealed nodes are: if it is lost, no key can be used; empty: they are in several, or there are none
 	Rotation            *Rotation              `protobuf:"bytes,31,opt,name=rotation,proto3" json:"rotation,omitempty"`                                                  // the latest of the master; absent: there was none
 	DrillsOverdue       []*CustodianDrill      `protobuf:"bytes,32,rep,name=drills_overdue,json=drillsOverdue,proto3" json:"drills_overdue,omitempty"`                   // for administrators, auditors and custodians
-	MasterExposure      string                 `protobuf:"bytes,33,opt,name=master_exposure,json=masterExposure,proto3" json:"master_exposure,omitempty"`                // for the same: who can open the master with shares of an aborted ceremony; empty: nobody
+	MasterExposure      string                 `protobuf:"bytes,33,opt,name=master_exposure,json=masterExposure,proto3" json:"master_exposure,omitempty"`                // for the same: who has the master and should not; empty: nobody is known to
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }

@@ -289,19 +289,20 @@ func (i *Identity) Share(r fsm.Roster) (Share, error) {
 	return i.OpenShare(s.Sealed, s.info(i.name))
 }
 
-// Outdated are the shares of a cluster that a chain has left behind, and those of aborted ceremonies. A share of any other ceremony is not: it may be one
-// that is open, or of the time after the backup from which the cluster was restored.
-func (i *Identity) Outdated(chain []fsm.Roster, aborted []fsm.CeremonyID) []StoredShare {
-	kept, _ := i.latest(chain[len(chain)-1])
-	return slices.DeleteFunc(i.Shares(), func(s StoredShare) bool {
-		known := slices.ContainsFunc(chain, s.OpensFor) || s.ClusterID == chain[0].ClusterID && slices.Contains(aborted, s.Ceremony)
-		return !known || s.Ceremony == kept.Ceremony
-	})
+// Outdated are the cluster's shares that were stored before the one for a roster. Later ones are not: their ceremony may be open, or have ended after the backup
+// from which the cluster was restored.
+func (i *Identity) Outdated(r fsm.Roster) []StoredShare {
+	kept, held := i.latest(r)
+	if !held {
+		return nil
+	}
+	before := i.Shares()[:slices.IndexFunc(i.shares, func(s StoredShare) bool { return s.ClusterID == kept.ClusterID && s.Ceremony == kept.Ceremony })]
+	return slices.DeleteFunc(before, func(s StoredShare) bool { return s.ClusterID != r.ClusterID })
 }
 
 // Forget drops them.
-func (i *Identity) Forget(chain []fsm.Roster, aborted []fsm.CeremonyID) {
-	for _, old := range i.Outdated(chain, aborted) {
+func (i *Identity) Forget(r fsm.Roster) {
+	for _, old := range i.Outdated(r) {
 		i.shares = slices.DeleteFunc(i.shares, func(s StoredShare) bool { return s.ClusterID == old.ClusterID && s.Ceremony == old.Ceremony })
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -124,24 +125,59 @@ func Verify(text []byte) (v Verified, err error) {
 	return v, v.custodiansAgree()
 }
 
-// custodiansAgree checks what needs no node's word: the roster that a ceremony put in force, and who has acknowledged a share.
 func (v Verified) custodiansAgree() error {
-	if v.Outcome != fsm.PhaseDone {
+	switch {
+	case v.Outcome != fsm.PhaseDone && v.Outcome != fsm.PhaseAborted, !v.Purpose.Deals() && !v.Purpose.Custodial() && v.Purpose != fsm.PurposeUnseal:
+		return fmt.Errorf("%w: no ceremony has the purpose %.40q and the outcome %.40q", ErrMinutes, v.Purpose, v.Outcome)
+	case v.Outcome == fsm.PhaseAborted:
 		return nil
+	case v.Facts.RosterVersion == 0 || int(v.Facts.RosterVersion) > len(v.Chain):
+		return fmt.Errorf("%w: they name a roster that the custodians have not signed", ErrMinutes)
 	}
 	at := int(v.Facts.RosterVersion) - 1
-	if at < 0 || at >= len(v.Chain) || fsm.Fingerprint(fsm.RosterHash(v.Chain[at])).String() != v.Facts.Roster || v.Chain[at].Threshold != v.Facts.Threshold {
-		return fmt.Errorf("%w: they name another roster than the custodians have signed", ErrMinutes)
+	signed := record{before: v.Chain[at], after: v.Chain[at]}
+	if v.Vouched() {
+		if signed.before = (fsm.Roster{}); at > 0 {
+			signed.before = v.Chain[at-1]
+		}
+		if signed.Purpose = purposeOf(signed.before, signed.after); signed.Purpose != v.Purpose || v.Purpose.Changes() && signed.after.Dealing != v.Ceremony {
+			return fmt.Errorf("%w: the custodians have signed that roster for another ceremony", ErrMinutes)
+		}
+	}
+	facts := signed.facts()
+	facts.Check, facts.Commitments, facts.Transcript = v.Facts.Check, v.Facts.Commitments, v.Facts.Transcript
+	if !reflect.DeepEqual(facts, v.Facts) || signed.after.Exception != "" && !slices.Contains(v.Exceptions, Exception{signed.after.Dependence(), signed.after.Exception}) {
+		return fmt.Errorf("%w: they say other things than the roster that the custodians have signed", ErrMinutes)
+	}
+	if !slices.EqualFunc(signed.people(), v.People, func(a, b Person) bool {
+		return a.Name == b.Name && a.Declaration == b.Declaration && a.Role == b.Role && a.SigningKey == b.SigningKey && a.Recipient == b.Recipient
+	}) {
+		return fmt.Errorf("%w: they name other people than the roster", ErrMinutes)
 	}
 	transcript, _ := hex.DecodeString(v.Facts.Transcript)
-	for i, c := range v.Chain[at].Custodians {
-		if i >= len(v.People) || v.People[i].Name != c.Name || v.People[i].Declaration != c.Declared || v.People[i].SigningKey != hex.EncodeToString(c.SigningKey) {
-			return fmt.Errorf("%w: they name other people than the roster", ErrMinutes)
-		}
+	for i, c := range signed.after.Custodians {
 		if v.Purpose.Deals() && (len(transcript) != sha256.Size ||
 			ceremony.VerifySignature(c.SigningKey, fsm.AcknowledgementMessage(v.Ceremony, c.Name, [32]byte(transcript)), v.People[i].Acknowledgement) != nil) {
 			return fmt.Errorf("%w: custodian %s has not acknowledged a share of this ceremony", ErrMinutes, c.Name)
 		}
 	}
 	return nil
+}
+
+// Vouched reports whether custodians' signatures show that the ceremony took place. Else only the node says so.
+func (v Verified) Vouched() bool {
+	return v.Outcome == fsm.PhaseDone && (v.Purpose.Deals() || v.Purpose == fsm.PurposeRoster)
+}
+
+// purposeOf is that of the ceremony that leads from one roster to the next.
+func purposeOf(before, after fsm.Roster) fsm.Purpose {
+	switch {
+	case before.Version == 0:
+		return fsm.PurposeGenesis
+	case before.Dealing == after.Dealing:
+		return fsm.PurposeRoster
+	case max(before.Generation, 1) < after.Generation:
+		return fsm.PurposeRotation
+	}
+	return fsm.PurposeCustodians
 }

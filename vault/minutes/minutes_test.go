@@ -55,20 +55,25 @@ func TestNoLineOfMinutesCanBeChanged(t *testing.T) {
 	}
 }
 
-// TestANodeCannotInventAShare: its own signature is good, and the custodian's is missing.
-func TestANodeCannotInventAShare(t *testing.T) {
-	c := vaulttest.Start(t)
-	n := c.Node("n1")
-	held, _ := n.Replica.State().Ceremonies().Latest(fsm.PurposeGenesis)
-	deal := *held.Deal
-	deal.Transcript[0] ^= 1
-	held.Deal = &deal
-	file, err := minutes.Writer{Node: "n1", Identity: n.Token.Identity()}.Write(n.Replica.State(), held)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := minutes.Verify(file); !errors.Is(err, minutes.ErrMinutes) || !strings.Contains(err.Error(), "has not acknowledged") {
-		t.Error(err)
+// TestANodeInventsNothingThatCustodiansSign: its own signature is good.
+func TestANodeInventsNothingThatCustodiansSign(t *testing.T) {
+	n := vaulttest.Start(t).Node("n1")
+	for want, lie := range map[string]func(*fsm.Ceremony){
+		"has not acknowledged": func(c *fsm.Ceremony) { deal := *c.Deal; deal.Transcript[0] ^= 1; c.Deal = &deal },
+		"the outcome":          func(c *fsm.Ceremony) { c.Phase += " " },
+		"the purpose":          func(c *fsm.Ceremony) { c.Purpose += " " },
+		"for another ceremony": func(c *fsm.Ceremony) { c.Purpose = fsm.PurposeRotation },
+		"other things":         func(c *fsm.Ceremony) { c.Roster.Threshold = 3 },
+	} {
+		held, _ := n.Replica.State().Ceremonies().Latest(fsm.PurposeGenesis)
+		lie(&held)
+		file, err := minutes.Writer{Node: "n1", Identity: n.Token.Identity()}.Write(n.Replica.State(), held)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := minutes.Verify(file); !errors.Is(err, minutes.ErrMinutes) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
 	}
 }
 

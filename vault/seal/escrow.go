@@ -82,7 +82,7 @@ func (e *escrow) wipe(match func(*kept) bool) {
 }
 
 // hear takes a heartbeat, and reports whether this node wants the key.
-func (e *escrow) hear(ctx context.Context, from fsm.NodeID, said heartbeat) (wants bool, err error) {
+func (e *escrow) hear(_ context.Context, from fsm.NodeID, said heartbeat) (wants bool, err error) {
 	if said.Boot.ID() != said.Key.Boot {
 		e.k.log.Error("a second process speaks in the name of another: somebody has a copy of the node's disk and its PIN; see conclave help machine-stolen", "peer", from)
 		return false, fmt.Errorf("%w: the heartbeat is not of process %q", control.ErrInvalid, said.Key.Boot)
@@ -97,9 +97,9 @@ func (e *escrow) hear(ctx context.Context, from fsm.NodeID, said heartbeat) (wan
 	if known {
 		return false, nil
 	}
-	s, err := e.k.plane.Replica.WaitFor(ctx, func(s *fsm.State) bool { return s.Applied() >= said.Seen })
-	if err != nil || said.Key.Node != from || !e.mayKeep(s) || said.Key.Void(s) != nil {
-		return false, err
+	s := e.k.plane.State() // one that is behind hears it again in a second: calls that wait could crowd out the heartbeats
+	if s.Applied() < said.Seen || said.Key.Node != from || !e.mayKeep(s) || said.Key.Void(s) != nil {
+		return false, nil
 	}
 	if len(said.Sealed) == 0 {
 		return true, nil
@@ -117,8 +117,12 @@ func (e *escrow) hear(ctx context.Context, from fsm.NodeID, said heartbeat) (wan
 	return false, nil
 }
 
-// hears reports whether the process of a restart key has spoken to this node lately.
+// hears reports whether the process of a restart key has spoken to this node lately, or is this one.
 func (e *escrow) hears(_ context.Context, id fsm.RestartKey) (bool, error) {
+	if id.Node == e.k.plane.Node {
+		_, key := e.k.restarts.own()
+		return id.Boot == e.k.plane.Boot && key != nil, nil
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := e.keys[id.Node]
@@ -175,7 +179,7 @@ func (e *escrow) find(of fsm.NodeID, made uint64) (id fsm.RestartKey, found bool
 	return h.id, true
 }
 
-// stillHeard asks every keeper: the process may be cut off from this one alone.
+// stillHeard asks every keeper, and the node itself: the process may be cut off from this one alone, and a copy of it may crowd out its calls.
 func (e *escrow) stillHeard(ctx context.Context, s *fsm.State, id fsm.RestartKey) bool {
 	if here, _ := e.hears(ctx, id); here {
 		return true
@@ -183,7 +187,7 @@ func (e *escrow) stillHeard(ctx context.Context, s *fsm.State, id fsm.RestartKey
 	ctx, cancel := context.WithTimeout(ctx, beatEvery)
 	defer cancel()
 	return slices.Contains(control.AskAll(ctx, e.k.plane, s, func(ctx context.Context, n fsm.Node) bool {
-		if n.ID == id.Node || !keeps(s, n) {
+		if !keeps(s, n) {
 			return false
 		}
 		hears, _ := control.Ask[bool](ctx, e.k.plane, n.ID, kindHears, id) // one that does not answer is not counted

@@ -209,6 +209,9 @@ func (r *restarts) tend(ctx context.Context, file ceremony.RestartFile, key *cer
 		}
 	case !r.k.Holds():
 		r.reopen(ctx)
+	case self.Restart != nil && self.Restart.Made == file.Made && self.Restart.To != r.k.plane.Boot && self.OpenedAt <= file.Made:
+		r.k.log.Error("another process got the restart key of this one, which runs: a copy of this node has the master; see conclave help machine-stolen")
+		_ = r.k.reportServing(ctx, "") // by that the state knows; if it fails, the next look tries again
 	case file.Made < max(self.OpenedAt, self.LastDrain):
 		r.whileSame(file, func() {
 			r.replace(func(next ceremony.RestartKey) (ceremony.RestartFile, error) {

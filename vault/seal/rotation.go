@@ -1,6 +1,7 @@
 package seal
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -57,6 +58,9 @@ func (r *rotation) install(ctx context.Context, s *fsm.State, master *hsm.Master
 	signer, err := ceremony.Rewrapper(master)
 	if err != nil {
 		return 0, err
+	}
+	if former != nil && !bytes.Equal(signer.Public().(ed25519.PublicKey), s.Rotation().Rewrapper) {
+		return 0, errors.New("the dealing node has published another key for rewrapping than that of the new master: somebody may have a copy of it; keep the old shares, and restore a backup from before the rotation")
 	}
 	r.signer.Store(&signer)
 	r.open.Store(false)

@@ -61,7 +61,7 @@ func (c Change) of(r fsm.Roster) (all []fsm.Custodian, threshold uint32, err err
 // leadsTo reports whether a ceremony does what was asked for here, to the roster before it.
 func (c Change) leadsTo(before fsm.Roster, shown fsm.Ceremony) bool {
 	all, threshold, err := c.of(before)
-	return err == nil && shown.Motive == c.Reason && shown.Roster.Exception == c.Exception && shown.Roster.Threshold == threshold && slices.EqualFunc(all, shown.Roster.Custodians, fsm.Custodian.Equal)
+	return err == nil && shown.Motive == c.Reason && shown.Roster.Exception == c.Exception && shown.Roster.Threshold == threshold && slices.Equal(each(all, ceremony.EncodePublic), each(shown.Roster.Custodians, ceremony.EncodePublic))
 }
 
 // Changed is where a change stands when this program has done its part.

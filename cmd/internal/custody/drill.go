@@ -97,38 +97,28 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 	if step := fsm.Step(s.master.GetRotation().GetStep()); step.Wraps() || step == fsm.StepBackup {
 		return 0, fmt.Errorf("%w: the former master is not retired yet, so the old shares may open the only good backup; see conclave status", ErrCeremony)
 	}
-	held, err := persist(ctx, t, api.ListCeremonies, &vaultpb.ListCeremoniesRequest{})
-	if err != nil {
-		return 0, fmt.Errorf("reading the ceremonies: %w", err)
-	}
-	var undone []fsm.CeremonyID
-	for _, c := range each(held.GetCeremonies(), ceremonyOf) {
-		if c.Phase == fsm.PhaseAborted {
-			undone = append(undone, c.ID)
-		}
-	}
 	for _, h := range holders {
 		share, err := s.share(h) // nothing goes before the one that stays is known to be good
 		if err != nil {
 			return 0, fmt.Errorf("custodian %s: %w", h.Name(), err)
 		}
 		share.Wipe()
-		dropped += len(h.Outdated(s.chain, undone))
+		dropped += len(h.Outdated(s.current()))
 	}
 	if dropped > 0 && !sure {
-		question := fmt.Sprintf("Without the old shares, backups from before %s never open again.\nHas a later backup been saved and verified, and does nobody need an earlier one?",
+		question := fmt.Sprintf("Without the old shares, backups from before %s never open again. Nor do archived logs of nodes that had left by then, unless their log keys were saved.\nHas a later backup been saved and verified, and does nobody need an earlier one?",
 			s.master.GetDealtAt().AsTime().Format(time.RFC3339))
 		if err := o.ask(ctx, question); err != nil {
 			return 0, fmt.Errorf("%w; in scripts: --backups-replaced", err)
 		}
 	}
 	for _, h := range holders {
-		if err := h.change(func(id *ceremony.Identity) error { id.Forget(s.chain, undone); return nil }); err != nil {
+		if err := h.change(func(id *ceremony.Identity) error { id.Forget(s.current()); return nil }); err != nil {
 			return 0, err
 		}
 		for _, kept := range h.Shares() {
 			if kept.ClusterID == s.clusterID() && !kept.OpensFor(s.current()) {
-				say.sayf("%s keeps the share of ceremony %s: it is open, or this cluster does not know it. After a restore, newer backups need it", h.Name(), kept.Ceremony)
+				say.sayf("%s keeps the share of ceremony %s: it was dealt after the one in force. If the cluster was restored, newer backups need it", h.Name(), kept.Ceremony)
 			}
 		}
 	}

@@ -109,7 +109,7 @@ func (g *dealing) check(holders []*Holder) error {
 	switch {
 	case c.Purpose != fsm.PurposeGenesis || c.ID == "" || len(c.Nonce) == 0 || len(c.DealerCommitment) != 32:
 		return fmt.Errorf("%w: that is no complete ceremony for a master key", ErrShown)
-	case r.Version != 1 || r.Previous != [32]byte{} || r.ClusterID == "" || r.Threshold < 1 || int(r.Threshold) > len(r.Custodians):
+	case r.Version != 1 || r.Previous != [32]byte{} || r.ClusterID == "" || r.Threshold < 1 || int(r.Threshold) > len(r.Custodians) || r.Restart != 0 || r.Dealing != "" || r.Generation != 0:
 		return fmt.Errorf("%w: the roster is not the first of a cluster", ErrShown)
 	}
 	if err := g.vetted(r); err != nil {

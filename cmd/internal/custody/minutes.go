@@ -24,12 +24,13 @@ type minutesView struct {
 	Outcome  fsm.Phase      `json:"outcome"`
 	Cluster  string         `json:"cluster"`
 	SignedBy fsm.NodeID     `json:"signed_by"`
+	Vouched  bool           `json:"custodians_signed"`
 	SHA256   string         `json:"sha256"`
 	Files    []string       `json:"files"`
 }
 
 func newMinutesView(v minutes.Verified, files ...string) minutesView {
-	return minutesView{v.Ceremony, v.Purpose, v.Outcome, v.Cluster, v.Node, v.Sum.String(), files}
+	return minutesView{v.Ceremony, v.Purpose, v.Outcome, v.Cluster, v.Node, v.Vouched(), v.Sum.String(), files}
 }
 
 func writePage(v minutes.Verified, path string) error {
@@ -129,6 +130,9 @@ Anybody can make a cluster of his own, and good minutes of it. So say which clus
 				if err := h.CheckRoot(v.Cluster, v.Chain); err != nil {
 					return notVerified("%s is not of your cluster: %v", args[0], err)
 				}
+				if later := h.Later(v.Cluster, v.Chain); later != nil && !slices.Contains(later.Nodes, v.Node) {
+					warn(env.Stderr(), "Beware: node %s has left the cluster since. Whoever has its key can write such minutes, with any date.", v.Node)
+				}
 			case words == "":
 				err = confirm(env)(cmd.Context(), "The signatures are good. They are of the cluster whose roster has these words:"+wordsOf(v.Chain[len(v.Chain)-1])+
 					"\n\nDo a custodian's notes, or \"conclave health\" on one of your nodes, show the same?")
@@ -144,8 +148,12 @@ Anybody can make a cluster of his own, and good minutes of it. So say which clus
 					return err
 				}
 			}
-			return env.PrintText(newMinutesView(v, args[0]), fmt.Sprintf("The minutes are good: %s ceremony %s, %s, signed by node %s. A page that was printed of them has this SHA-256:\n\n  %s\n",
-				v.Purpose, v.Ceremony, v.Outcome, v.Node, v.Sum))
+			rest := "That it took place is"
+			if v.Vouched() {
+				rest = "The custodians have signed for people, threshold and nodes. The rest is"
+			}
+			return env.PrintText(newMinutesView(v, args[0]), fmt.Sprintf("The minutes are good: %s ceremony %s, %s. %s the word of node %s, which was in roster version %d. A page that was printed of them has this SHA-256:\n\n  %s\n",
+				v.Purpose, v.Ceremony, v.Outcome, rest, v.Node, len(v.Chain), v.Sum))
 		},
 	}
 	cmd.Flags().StringVar(&words, "roster", "", "the `words` or the hash of one of the cluster's rosters")

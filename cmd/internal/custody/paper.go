@@ -70,8 +70,8 @@ func showPaper(cmd *cobra.Command, env Env, paper ceremony.Paper) error {
 	text := fmt.Sprintf("Conclave custodian: %s\n %s\n", paper.Name, strings.Join(paper.Lines(), "\n "))
 	if scripted, _ := cmd.Flags().GetBool(batchFlag); scripted {
 		if f, ok := cmd.OutOrStdout().(*os.File); ok {
-			if info, err := f.Stat(); err != nil || info.Mode().IsRegular() {
-				return badUsage("the words are your share in clear, and are not written to a file")
+			if info, err := f.Stat(); err != nil || info.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
+				return badUsage("the words are your share in clear: with --batch they go to a pipe only")
 			}
 		}
 		_, err := fmt.Fprint(cmd.OutOrStdout(), text)

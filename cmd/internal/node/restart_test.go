@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/seal"
 )
 
 // withPeers makes an unsealed cluster with seal: peers, and a key.
@@ -211,5 +212,40 @@ func TestADeviceThatIsGoneForAMinuteNeedsNobody(t *testing.T) {
 		device().away.Store(false)
 		w.comesBack("n2")
 		w.allKept()
+	})
+}
+
+// Who has a copy and can silence the node itself gets the key. The node says so when it is heard again.
+func TestANodeThatWasSilencedTellsOfItsCopy(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.withPeers(3)
+		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, restartFile))
+		w.must(err)
+		file, err := ceremony.DecodeRestartFile(text)
+		w.must(err)
+		w.cut("n3", "n1")
+		w.cut("n3", "n2")
+		time.Sleep(10 * time.Second)
+		payload, err := control.Encode(map[string]any{"made": file.Made, "boot": [32]byte{1}})
+		w.must(err)
+		_, err = w.node("n1").vault.Control.HandlePeer(w.ctx(), "n3", "restart-return", payload)
+		w.must(err)
+		w.heal()
+		w.within(30*time.Second, "the state knows of the copy", func() bool {
+			return strings.Contains(w.node("n1").replica.State().Ceremonies().Exposure(), "node n3")
+		})
+	})
+}
+
+func TestAHeartbeatWaitsForNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.withPeers(3)
+		boot, began := seal.NewBoot(), time.Now()
+		payload, err := control.Encode(map[string]any{"key": fsm.RestartKey{Node: "n3", Boot: boot.ID()}, "boot": boot, "seen": 1 << 60})
+		w.must(err)
+		_, err = w.node("n1").vault.Control.HandlePeer(w.ctx(), "n3", "restart-beat", payload)
+		if err != nil || time.Since(began) > 0 { // the bubble's clock
+			t.Errorf("%v after %s", err, time.Since(began))
+		}
 	})
 }

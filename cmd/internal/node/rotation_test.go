@@ -330,8 +330,9 @@ func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
 			w.persistent = persistent
 			same, mend := w.halfway()
 			saved, _ := w.save(w.node("n1"))
+			roster, _ := w.node("n1").replica.State().Roster()
 			for _, who := range w.custodians {
-				who.Forget(w.node("n1").replica.State().Rosters(), nil)
+				who.Forget(roster)
 			}
 			cfg := w.spare()
 			answers := w.answerFiles(w.asked(cfg, saved, nil, false, true))
@@ -469,7 +470,8 @@ func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
 		w.must(w.changes(custody.Change{Reason: "carol leaves", Remove: []string{"carol"}}, all[0], all[1]))
 		newer, _ := w.node("n1").replica.State().Roster()
 		w.custodians = []*ceremony.Identity{all[0].Identity, all[1].Identity}
-		all[0].Forget(w.restored(older, nil, true).Rosters(), nil)
+		restored, _ := w.restored(older, nil, true).Roster()
+		all[0].Forget(restored)
 		_, err := all[0].Share(newer)
 		w.must(err)
 	})
