@@ -53,7 +53,7 @@ func (r Roster) Dependence() string {
 	}
 	for _, c := range r.Custodians {
 		if under := r.commandedBy(c.Declared.Superior); len(under) >= max(2, int(r.Threshold)) {
-			return fmt.Sprintf("%s would command the shares of %s, and %d open the cluster", c.Declared.Superior, strings.ReplaceAll(joined(under), ",", ", "), r.Threshold)
+			return fmt.Sprintf("by their cards, %[2]s are all under %[1]s, directly or through one another, and %[3]d custodians open the cluster", c.Declared.Superior, strings.ReplaceAll(joined(under), ",", ", "), r.Threshold)
 		}
 	}
 	return ""

@@ -18,7 +18,7 @@ type Minutes struct {
 	software string
 }
 
-// Of returns the signed minutes of a ceremony that has ended; without an id, of the one that ended last. They are for who may see ceremonies, and for auditors.
+// Of returns the signed minutes of a ceremony that has ended; without an id, of the last one that was to deal shares. They are for who may see ceremonies, and for auditors.
 // place is the caller's word, and may be empty.
 func (m *Minutes) Of(ctx context.Context, c policy.Principal, id fsm.CeremonyID, place string) ([]byte, uint64, error) {
 	s, err := m.plane.CurrentFor(ctx, c, fsm.ReadCeremonies, fsm.Resource{})
@@ -33,7 +33,7 @@ func (m *Minutes) Of(ctx context.Context, c policy.Principal, id fsm.CeremonyID,
 	}
 	held, _ := s.Ceremonies().Get(id)
 	for _, other := range s.Ceremonies().All("") {
-		if id == "" && other.Setting.After.Size > held.Setting.After.Size {
+		if id == "" && other.Purpose.Deals() && (other.Setting.After.Size > held.Setting.After.Size || other.Setting.After == held.Setting.After && other.Phase == fsm.PhaseDone) {
 			held = other
 		}
 	}

@@ -126,7 +126,9 @@ func (o *sitter) opens() *sitter {
 
 func (o *sitter) choosesPassphrase() {
 	o.t.Helper()
-	o.answers("Empty: none: ", carolsPhrase)
+	o.answers("what you type: ", "")
+	o.answers(yesOrNo, "no")
+	o.answers("what you type: ", carolsPhrase)
 	o.answers("The same again: ", carolsPhrase)
 }
 
@@ -135,6 +137,7 @@ func (o *sitter) introduces(person, superior string) {
 	o.answers("Your full name: ", person)
 	o.answers("work for: ", "Example Ltd")
 	o.answers("nobody: ", superior)
+	o.answers(yesOrNo, "yes")
 	o.choosesPassphrase()
 }
 
@@ -175,7 +178,7 @@ func TestNewCustodians(t *testing.T) {
 	alice.runs("ceremony", "generate", "--identity", "alice.identity", "--batch").ends(2, "--passphrase-file")
 
 	open := says(t, howToBegin, "ceremony generate --threshold")
-	if o := c.admin.run(t, open...); o.code == 0 || !strings.Contains(o.errors, "would command the shares of alice, bob") {
+	if o := c.admin.run(t, open...); o.code == 0 || !strings.Contains(o.errors, "alice, bob are all under") {
 		t.Fatal(o)
 	}
 	words := wordsIn(t, c.admin.ok(t, append(open, "--exception", "we are three people")...).out)
@@ -201,7 +204,7 @@ func TestNewCustodians(t *testing.T) {
 	for name, o := range people {
 		o.ends(0, "Your share is now in "+name+".identity", "worthless", "passphrase somewhere else", "conclave unseal")
 	}
-	alice.runs(says(t, page, "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol), until")
+	alice.runs(says(t, page, "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol) must run this, until")
 
 	b := manual(t, "minutes.md")
 	carol.runs(append(b.next("ceremony minutes"), "--identity", "carol.identity")...).opens().ends(0, "genesis.html")
@@ -215,6 +218,12 @@ func TestNewCustodians(t *testing.T) {
 	}
 
 	bob.losesAllButPaper()
+	c.stop(t, c.nodes[1])
+	c.stop(t, c.nodes[2])
+	carol.runs("unseal", "--identity", "carol.identity").opens().sees("Too few nodes run: not m2, m3")
+	c.start(t, c.nodes[1])
+	c.start(t, c.nodes[2])
+	carol.sees("(alice, bob) must run this")
 	bob.runs("unseal", "--identity", "again.identity").opens().ends(0, "Unsealed: m1, m2, m3")
 }
 

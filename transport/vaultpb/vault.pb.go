@@ -14289,7 +14289,7 @@ func (x *Rotation) GetExcept() []string {
 
 type GetMinutesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`       // empty: the ceremony that ended last
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`       // empty: the last one that was to deal shares
 	Place         string                 `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"` // where it was held, by the caller's word
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

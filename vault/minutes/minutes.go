@@ -140,7 +140,13 @@ func of(s *fsm.State, c fsm.Ceremony) Minutes {
 	for _, step := range c.Steps {
 		m.Steps = append(m.Steps, Step{step.At.Time().UTC(), step.Index, strings.TrimPrefix(step.Who, "spiffe://"+m.Cluster+"/"), step.Action, step.Detail})
 	}
-	m.Authority, m.Exceptions, m.PCI = r.authority(), r.exceptions(m), r.pci(m)
+	m.Authority, m.Exceptions = r.authority(), r.exceptions(m)
+	m.PCI = r.pci(m)
+	for _, other := range s.Ceremonies().All(c.Purpose) { // a card may have been swapped in it
+		if c.Purpose.Deals() && other.ID != c.ID && other.Phase == fsm.PhaseAborted && other.Roster.Version == c.Roster.Version {
+			m.Exceptions = append(m.Exceptions, Exception{fmt.Sprintf("another attempt, %s by %s, was aborted; it has minutes of its own", other.ID, other.StartedBy.Name()), other.Reason})
+		}
+	}
 	return m
 }
 

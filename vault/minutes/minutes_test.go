@@ -30,6 +30,11 @@ func TestMinutesSayWhatHappened(t *testing.T) {
 	if err != nil || len(v.Machines) != 2 || len(v.People) < 3 || v.Facts.Threshold != 2 || len(v.Steps) < 10 || len(v.PCI) == 0 || v.LogBefore == v.LogAfter {
 		t.Fatalf("%+v, %v", v.Minutes, err)
 	}
+	for _, a := range v.PCI {
+		if a.Evidence == "" {
+			t.Errorf("%+v", a)
+		}
+	}
 	var page strings.Builder
 	if err := v.Page(&page); err != nil || strings.Contains(page.String(), "<b>Zurich") || !strings.Contains(page.String(), "Zurich") {
 		t.Errorf("%v:\n%s", err, page.String())

@@ -50,6 +50,10 @@ func TestEveryOutputMayBeADevice(t *testing.T) {
 		switch c.CommandPath() {
 		case "conclave ceremony appoint", "conclave custodian answer": // their own package tries them
 			return
+		case "conclave ceremony invite", "conclave ceremony minutes", "conclave custodian accept": // a folder, or a name for two files
+			return
+		case "conclave custodian from-paper": // a share must not be lost in a device
+			return
 		}
 		for _, flag := range []string{"out", "key-out"} {
 			if c.Flags().Lookup(flag) != nil && !regexp.MustCompile(`(?m)^exits 0 `+c.CommandPath()+` .*--`+flag+` (null|bob|alice)\b`).Match(script) {

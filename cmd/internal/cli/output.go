@@ -365,7 +365,9 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 	if what != "" {
 		text += what + ": "
 	}
-	e.say("%s%s", text, oneLine(err.Error()))
+	for line := range strings.SplitSeq(Fit(e.deps.Stderr, text+oneLine(err.Error())), "\n") {
+		e.say("%s", line)
+	}
 	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.flags.field == "" && e.structured() {
 		_ = e.Print(object{{"request", id}}) // it has been said
 	}

@@ -142,12 +142,11 @@ type custodianConn struct {
 func (c custodianConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	err := c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 	if node := kind.Metadata(err)[kind.MetaNode]; status.Code(err) == codes.Unauthenticated && node != "" { // else this program did not accept the node
-		why := "no ceremony with this card is open yet"
+		why, try := "no ceremony with this card is open. If the others have one on their screens, somebody else's card may stand there under this name: tell them to say no", "ask whether the ceremony is open, and run this command again"
 		if len(c.holder.Pins()) > 0 {
-			why = "the others may have replaced this identity"
+			why, try = "the others may have replaced this identity", "ask another custodian; if it is replaced, destroy the file when they tell you to"
 		}
-		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s: %s. If the others have a ceremony on their screens, somebody else's card may stand there under this name: tell them to say no", c.holder.Name(), why),
-			map[string]string{kind.MetaNode: node, kind.MetaTry: "ask whoever opens the ceremony whether it is open, and run this command again; conclave custodian show FILE says which cluster the identity is for"})
+		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s: %s", c.holder.Name(), why), map[string]string{kind.MetaNode: node, kind.MetaTry: try})
 	}
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline {
 		return advised(err, "ask who runs the nodes: more than half of them must run, and reach each other; then the same command again")
@@ -210,21 +209,29 @@ Exit code 6: a node got no share, because it does not answer or is not in the ro
 				return badUsage("--identity is needed")
 			}
 			ctx := cmd.Context()
-			return f.takePart(ctx, env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
-				if _, bounded := ctx.Deadline(); !bounded {
-					var cancel context.CancelFunc
-					ctx, cancel = context.WithTimeout(ctx, unsealTime)
-					defer cancel()
-				}
-				report, err := Unseal(ctx, api, holders, f.options(env), progress(env))
-				if report == nil || len(report.Nodes) == 0 {
-					return err
-				}
-				if failed := env.PrintText(report, report.text()); failed != nil || err != nil {
-					return errors.Join(err, failed)
-				}
-				return report.leftOut(f.without)
-			})
+			holders, wipe, err := f.open(env)
+			defer wipe()
+			if err != nil {
+				return err
+			}
+			conn, err := connect(ctx, env, holders)
+			if err != nil {
+				return err
+			}
+			if _, bounded := ctx.Deadline(); !bounded {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, unsealTime)
+				defer cancel()
+			}
+			explainSilence(ctx, conn, progress(env))
+			report, err := Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, f.options(env), progress(env))
+			if report == nil || len(report.Nodes) == 0 {
+				return err
+			}
+			if failed := env.PrintText(report, report.text()); failed != nil || err != nil {
+				return errors.Join(err, failed)
+			}
+			return report.leftOut(f.without)
 		},
 	}
 	f.register(cmd)

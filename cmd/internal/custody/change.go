@@ -3,6 +3,7 @@ package custody
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -109,6 +110,7 @@ func ChangeShares(ctx context.Context, dial Dialer, holders []*Holder, change Ch
 type changeFlow struct {
 	dealing
 	change Change
+	opened bool // by this program
 }
 
 // begin finds or opens the ceremony, and has people agree to it.
@@ -131,7 +133,7 @@ func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Cer
 			return nil, err
 		}
 	}
-	shown, err := f.choose(ctx)
+	shown, err := f.choose(ctx, holders)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +158,7 @@ func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Cer
 const sameDay = 24 * time.Hour
 
 // choose returns the ceremony that is meant: an open one, one that has just ended, or a new one.
-func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
+func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ceremony, error) {
 	reply, err := persist(ctx, f.talk, f.api.ListCeremonies, &vaultpb.ListCeremoniesRequest{Purpose: string(f.change.purpose())})
 	if err != nil {
 		return nil, fmt.Errorf("reading the ceremonies: %w", err)
@@ -168,7 +170,11 @@ func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
 		c := ceremonyOf(shown)
 		before := chain[min(max(2, int(c.Roster.Version))-2, len(chain)-1)]
 		switch {
-		case f.o.Ceremony != "" && f.o.Ceremony != shown.GetId(), f.change.Reason != "" && !f.change.leadsTo(before, c):
+		case !strings.HasPrefix(shown.GetId(), f.o.Ceremony):
+		case f.change.Reason != "" && !f.change.leadsTo(before, c):
+			if c.EndedAt.IsZero() && f.expired(c) == nil {
+				f.say.sayf("Beware: %s has begun another such ceremony. The first to end puts an end to the other.", c.StartedBy.Name())
+			}
 		case c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted:
 			if ended == nil || ended.GetId() != string(f.before.current().Dealing) || c.Roster.Version > f.before.current().Version {
 				ended = shown
@@ -177,13 +183,16 @@ func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
 			open = append(open, shown)
 		}
 	}
+	open = likeliest(open, holders)
 	recent := f.o.Now().Sub(ended.GetEndedAt().AsTime()) < sameDay || f.change.NewMaster && fsm.Step(f.before.master.GetRotation().GetStep()).Wraps()
 	switch {
 	case len(open) == 1 || len(open) > 1 && f.change.Reason != "":
 		return open[0], nil
 	case len(open) > 1:
-		began := each(open, func(c *vaultpb.Ceremony) string { return c.GetId() + " by " + fsm.Actor(c.GetStartedBy()).Name() })
-		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, ", "))
+		began := each(open, func(c *vaultpb.Ceremony) string {
+			return fmt.Sprintf("%.8s by %s, for %.60q", c.GetId(), fsm.Actor(c.GetStartedBy()).Name(), ceremonyOf(c).Motive)
+		})
+		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, "; "))
 	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing):
 		if f.change.Reason != "" {
 			f.say.sayf("this was done at %s, and is not done again; for another ceremony give another reason", stamp(ended.GetEndedAt()))
@@ -193,8 +202,40 @@ func (f *changeFlow) choose(ctx context.Context) (*vaultpb.Ceremony, error) {
 		return f.start(ctx)
 	case ended.GetPhase() == string(fsm.PhaseAborted) && recent:
 		return nil, aborted(ceremonyOf(ended))
+	case f.o.Ceremony != "":
+		return nil, fmt.Errorf("%w: no open ceremony has an id that begins with %q; see conclave ceremony list --identity FILE", ErrCeremony, f.o.Ceremony)
 	}
 	return nil, fmt.Errorf("%w: none is open. A custodian begins one with: conclave ceremony %s --reason TEXT --identity FILE", ErrCeremony, f.change.purpose())
+}
+
+// likeliest narrows open ceremonies to those that a holder has agreed to already, and else to those that have the card of a newcomer among them.
+func likeliest(open []*vaultpb.Ceremony, holders []*Holder) []*vaultpb.Ceremony {
+	for _, fits := range []func(fsm.Ceremony, *Holder) bool{
+		func(c fsm.Ceremony, h *Holder) bool {
+			entry, _ := entryOf(c, h.Name())
+			return agreed(h, c.Roster) || len(entry.Commitment) > 0
+		},
+		func(c fsm.Ceremony, h *Holder) bool {
+			return len(h.Shares()) == 0 && ceremony.CheckMember(c.Roster, h.Public()) == nil
+		},
+	} {
+		if some := slices.DeleteFunc(slices.Clone(open), func(c *vaultpb.Ceremony) bool {
+			return !slices.ContainsFunc(holders, func(h *Holder) bool { return fits(ceremonyOf(c), h) })
+		}); len(some) > 0 {
+			return some
+		}
+	}
+	return open
+}
+
+// withdraw ends the ceremony that this program has opened, when its person says no to it.
+func (f *changeFlow) withdraw(ctx context.Context, why error) {
+	if !f.opened || !errors.Is(why, saidNo{}) {
+		return
+	}
+	if _, err := f.api.AbortCeremony(ctx, &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: string(f.first.ID), Reason: "who began it said no"}); err != nil {
+		f.say.sayf("the ceremony is still open; end it with: conclave ceremony abort %s --reason TEXT --identity FILE", f.first.ID)
+	}
 }
 
 func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
@@ -213,6 +254,7 @@ func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 	if !f.change.leadsTo(f.before.current(), ceremonyOf(reply.GetCeremony())) {
 		return nil, fmt.Errorf("%w: the ceremony was started with other custodians or another threshold", ErrShown)
 	}
+	f.opened = true
 	f.say.sayf("ceremony %s is open", reply.GetCeremony().GetId())
 	return reply.GetCeremony(), nil
 }
@@ -253,6 +295,10 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 	if err == nil {
 		err = f.asks(ctx, question, f.still)
 	}
+	f.withdraw(ctx, err)
+	if err == nil {
+		f.say.sayf("Thank you. Write the words down: with them the minutes are checked.")
+	}
 	return inScripts(err, "--roster WORDS")
 }
 
@@ -266,6 +312,9 @@ func describeChange(chain []fsm.Roster, c fsm.Ceremony, come string) string {
 		b.WriteString("  New shares of the same master.\n")
 	}
 	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive), custodianNames(before), before.Threshold, custodianNames(next), next.Threshold)
+	if gone := others(before, next); len(gone) > 0 {
+		fmt.Fprintf(&b, "  No new share for the present card of: %s\n", strings.Join(gone, ", "))
+	}
 	if strings.TrimSpace(come) != "" {
 		b.WriteString("  New cards:" + come)
 	}

@@ -3,6 +3,8 @@ package custody_test
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -165,5 +167,38 @@ func TestADrillNeedsTheShare(t *testing.T) {
 	_, err = c.as(t, p.holders[0]).Drill(within(t), &vaultpb.DrillRequest{RequestId: string(id), Custodian: "alice", Proof: proof, Signature: p.holders[0].Sign(message)})
 	if m, _ := c.state().Master(); err == nil || len(m.Drills) > 0 {
 		t.Errorf("drills %v: %v", m.Drills, err)
+	}
+}
+
+// TestTwoChangesAtOnce: everybody goes on with the ceremony that is his.
+func TestTwoChangesAtOnce(t *testing.T) {
+	c, p, dave := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "dave")
+	start(t, c, 2, p)
+	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+		t.Fatal(err)
+	}
+	e := &terminal{t: t, cluster: c}
+	card := filepath.Join(t.TempDir(), "dave.card")
+	if err := os.WriteFile(card, []byte(ceremony.EncodePublic(dave.cards[0])), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	change := func(file string, more ...string) error {
+		e.answers = []string{"yes"}
+		return e.run(append([]string{"ceremony", "change-custodians", "--no-wait", "--identity", file}, more...)...)
+	}
+	first := e.must("ceremony", "change-custodians", "--no-wait", "--identity", p.paths["alice"], "--reason", "dave comes", "--add", card)["id"].(string)
+	e.must("ceremony", "change-custodians", "--no-wait", "--identity", p.paths["bob"], "--reason", "three", "--threshold", "3")
+	for _, file := range []string{p.paths["alice"], dave.paths["dave"]} {
+		if err := change(file); err != nil || e.out["id"] != first {
+			t.Errorf("%s: %v, in %v", file, err, e.out["id"])
+		}
+	}
+	for want, flags := range map[string][]string{`for "dave comes"`: nil, "no open ceremony has an id": {"--ceremony", "zz"}} {
+		if err := change(p.paths["carol"], flags...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	if err := change(p.paths["carol"], "--ceremony", first[:8]); err != nil || e.out["id"] != first {
+		t.Errorf("%v, in %v", err, e.out["id"])
 	}
 }

@@ -71,7 +71,7 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Uint32Var(&change.Threshold, "threshold", 0, "how many custodians are needed from then on; without it as many as now")
 	cmd.Flags().DurationVar(&change.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
 	registerDealing(cmd, &o, &change.Exception)
-	cmd.Flags().StringVar(&o.Ceremony, "ceremony", "", "`id` of the ceremony, if several are open")
+	cmd.Flags().StringVar(&o.Ceremony, "ceremony", "", "`id` of the ceremony, or its beginning, if several are open")
 	f.register(cmd)
 	return cmd
 }
@@ -100,5 +100,5 @@ func (d Changed) text(holders []*Holder) string {
 	if out := outside(d.Chain, c.Roster); out != "" {
 		text += "Beware: " + out + "\n\n"
 	}
-	return text + whatYouHold(files, "an administrator saves a backup. When you hear of it, drop any old share:\n\n  conclave ceremony forget --identity "+strings.Join(files, " --identity "))
+	return text + whatYouHold(files, "an administrator saves a backup. When you hear of it, and if you had a share before, drop that:\n\n  conclave ceremony forget --identity "+strings.Join(files, " --identity "))
 }

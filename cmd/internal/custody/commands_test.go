@@ -333,7 +333,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 		t.Errorf("%v", shown)
 	}
 	e.must("ceremony", "unseal", "--identity", filepath.Join(dir, "alice"))
-	says("Still sealed: n1. Next, 1 more of the custodians (bob), until", "conclave unseal --identity FILE")
+	says("Still sealed: n1. Next, 1 more of the custodians (bob) must run this, until", "conclave unseal --identity FILE")
 	unsealed := e.must(append([]string{"ceremony", "unseal"}, identities...)...)
 	says("Unsealed: n1.")
 	if n := unsealed["nodes"].([]any)[0].(map[string]any); n["unsealed"] != true {

@@ -150,7 +150,7 @@ func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, pub
 		}
 	}
 	if len(chosen) == 0 {
-		warn(env.Stderr(), "warning: %s is not encrypted: whoever reads it holds your share", path)
+		warn(env.Stderr(), "warning: %s is not encrypted: whoever reads it holds your share. To mend that: conclave custodian passphrase %[1]s", path)
 	}
 	view := identityView(id)
 	view.Identity, view.Public, view.Encrypted = path, public, len(chosen) > 0

@@ -84,11 +84,19 @@ func confirm(env Env) func(context.Context, string) error {
 			case "yes":
 				return nil
 			case "no":
-				return fmt.Errorf("%w: you said no, and nothing was signed or given", ErrCeremony)
+				return saidNo{}
 			}
 		}
 	}
 }
+
+// saidNo is a person's no. It is an ErrCeremony.
+type saidNo struct{}
+
+func (saidNo) Error() string {
+	return "you said no, and nothing was signed or given. Tell the others why: their screens do not show it"
+}
+func (saidNo) Unwrap() error { return ErrCeremony }
 
 // advised is an error with what the person here can do next: what helps administrators needs a certificate.
 func advised(err error, try string) error {
@@ -244,7 +252,11 @@ func persist[Q, R any](ctx context.Context, t talk, call func(context.Context, Q
 		case !transient(ctx, err):
 			return r, err
 		}
-		if text := err.Error(); text != told {
+		text := err.Error()
+		if status.Code(err) == codes.Unauthenticated {
+			text = "the node does not know you yet" // what that may mean is said if it lasts
+		}
+		if text != told {
 			t.say.sayf("not answered, trying again: %s", text)
 			told = text
 		}
@@ -259,10 +271,10 @@ func newRequestID() string { return uuid.Must(uuid.NewV7()).String() }
 // Errors of a custodian's part in a ceremony. Errors of the cluster come through as they are.
 var (
 	// ErrCeremony: there is no such ceremony to take part in, or it ended otherwise than well.
-	ErrCeremony = errors.New("custody: the ceremony cannot go on")
+	ErrCeremony = errors.New("the ceremony cannot go on")
 	errNobody   = fmt.Errorf("%w: nobody answers", ErrCeremony)
 	// ErrShown: what the node shows does not verify, or changed under way. Nothing was given to it after that.
-	ErrShown = errors.New("custody: what the node shows does not verify")
+	ErrShown = errors.New("what the node shows does not verify")
 	// ErrRefused: a node refused this custodian's share.
-	ErrRefused = errors.New("custody: the share was refused")
+	ErrRefused = errors.New("the share was refused")
 )

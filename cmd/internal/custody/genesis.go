@@ -204,7 +204,10 @@ func (g *dealing) agree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return g.asks(ctx, last, g.still)
+	if err = g.asks(ctx, last, g.still); err == nil {
+		g.say.sayf("Thank you. Write the words down: with them the minutes are checked.")
+	}
+	return err
 }
 
 // compareWords is the question before shares are dealt.

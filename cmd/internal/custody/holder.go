@@ -318,13 +318,19 @@ func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
 		if clear(phrase); try == maxTries {
 			return nil, badUsage("%v; nothing was written", slip)
 		}
-		warn(env.Stderr(), "Once more: %v.", slip)
+		warn(env.Stderr(), "Not yet: %v.", slip)
 	}
 }
 
 // typedTwice asks for a new passphrase. slip is what a person can do better.
 func typedTwice(ctx context.Context, env Env) (phrase []byte, slip, err error) {
-	phrase, err = env.Prompt(ctx, "Choose a passphrase, "+strength.Rule+". You will not see what you type. Empty: none")
+	phrase, err = env.Prompt(ctx, "Choose a passphrase, "+strength.Rule+". You will not see what you type")
+	if err == nil && len(phrase) == 0 {
+		err = confirm(env)(ctx, "You typed nothing. Without a passphrase, whoever reads the file holds your share. Do you really want none?")
+		if errors.Is(err, saidNo{}) {
+			return nil, errors.New("there is no passphrase yet"), nil
+		}
+	}
 	if err != nil || len(phrase) == 0 {
 		return nil, nil, err
 	}

@@ -3,6 +3,7 @@ package custody
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -61,11 +62,13 @@ An administrator invites, or a custodian with --identity. A NAME is short, in sm
 				}
 			}
 			next := "conclave ceremony generate --threshold K --custodian " + strings.Join(names, cardEnding+" --custodian ")
+			also := ""
 			if v.Purpose != fsm.PurposeGenesis {
+				also = "\nIf somebody leaves, add: --remove NAME\n"
 				next = "conclave ceremony change-custodians --identity FILE --reason TEXT --add " + strings.Join(names, cardEnding+" --add ")
 			}
 			return env.PrintText(map[string]any{"invitations": files, "addresses": v.Addresses},
-				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n", strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, cardEnding))
+				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n", strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, cardEnding)+also)
 		},
 	}
 	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the files")
@@ -165,6 +168,19 @@ func (f *declarationFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Superior, "superior", "", "the full `name` of the person to whom you report, or "+nobody)
 }
 
+// settle has a person say who he is, and read it once more: a card is hard to change.
+func (f *declarationFlags) settle(cmd *cobra.Command, env Env) error {
+	for given := *f; ; *f = given {
+		if err := f.ask(cmd, env); err != nil || *f == given {
+			return err
+		}
+		err := confirm(env)(cmd.Context(), fmt.Sprintf("The other custodians will read this of you:\n\n  %s, of %s, reports to %s\n\nIs that right?", f.Person, f.Organisation, f.Superior))
+		if !errors.Is(err, saidNo{}) {
+			return err
+		}
+	}
+}
+
 // ask has a person say what no flag has said.
 func (f *declarationFlags) ask(cmd *cobra.Command, env Env) (err error) {
 	for _, q := range []struct {
@@ -234,7 +250,7 @@ If the nodes have moved, get a new invitation, and give your identity with --ide
 			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(base+identityEnding, base+cardEnding), id.Meet(v.Contact)); err != nil {
 				return err
 			}
-			if err := declared.ask(cmd, env); err != nil {
+			if err := declared.settle(cmd, env); err != nil {
 				return err
 			}
 			if err := declared.set(id); err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,7 +52,7 @@ func minutesCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "minutes [ID]",
 		Short: "Write the signed minutes of a ceremony, and a page to print",
-		Long: `Write NAME.json, which a node signs, and NAME.html, which people print and sign in ink. Without an ID they are of the ceremony that ended last; "conclave ceremony list" has the others.
+		Long: `Write NAME.json, which a node signs, and NAME.html, which people print and sign in ink. Without an ID they are of the last ceremony that was to deal shares; "conclave ceremony list" has the others.
 
 Administrators, auditors and custodians (--identity) may ask. The minutes have no secret. See: conclave help minutes`,
 		Args: cobra.MaximumNArgs(1),
@@ -78,8 +79,8 @@ Administrators, auditors and custodians (--identity) may ask. The minutes have n
 				if err := writePage(v, page); err != nil {
 					return err
 				}
-				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s. Print %s, and have it signed. Keep %s with it. Anybody can check that without the cluster:\n\n  conclave ceremony verify-minutes %[4]s\n",
-					v.Purpose, v.Ceremony, page, file))
+				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s (%s). Print %s, and have it signed. Keep %s with it. Anybody can check that without the cluster:\n\n  conclave ceremony verify-minutes %[5]s\n",
+					v.Purpose, v.Ceremony, v.Outcome, page, file))
 			})
 		},
 	}
@@ -90,6 +91,9 @@ Administrators, auditors and custodians (--identity) may ask. The minutes have n
 }
 
 func readMinutes(path string) (minutes.Verified, error) {
+	if name, page := strings.CutSuffix(path, ".html"); page {
+		return minutes.Verified{}, badUsage("%s is the page to print; the signed file is %s.json", path, name)
+	}
 	f, err := os.Open(path)
 	if err != nil {
 		return minutes.Verified{}, badUsage("%v", err)

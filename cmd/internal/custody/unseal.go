@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -81,7 +83,7 @@ func (r UnsealReport) leftOut(known []string) error {
 	if len(out) == 0 {
 		return nil
 	}
-	return kind.New(kind.Unavailable, "not every node got a share. "+strings.Join(out, "; "), map[string]string{kind.MetaTry: "ask who runs them: conclave status   (what is wrong with them); then the same command again"})
+	return kind.New(kind.Unavailable, "you did nothing wrong, but not every node got a share. "+strings.Join(out, "; "), map[string]string{kind.MetaTry: "tell who runs the nodes; when they are back, the same command again"})
 }
 
 // Unseal gives the share of each holder to every node of the roster in force that is a member still. Members that get none are named first.
@@ -144,15 +146,27 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 	if err != nil {
 		return err
 	}
-	c, absent := ceremonyOf(reply.GetCeremony()), u.standing.current()
-	absent.Custodians = slices.DeleteFunc(slices.Clone(absent.Custodians), func(who fsm.Custodian) bool {
-		return who.Name == h.Name() || slices.ContainsFunc(c.Verdicts, func(v fsm.ShareVerdict) bool { return v.Custodian == who.Name && v.Accepted })
-	})
-	u.report.Ceremony, u.report.others = string(id), ", "+timeLeft(c, u.o.Now())
-	if len(absent.Custodians) > 0 {
-		u.report.others = " (" + custodianNames(absent) + ")" + u.report.others
+	c := ceremonyOf(reply.GetCeremony())
+	err = u.judge(h.Name(), c, reply.GetVerdicts())
+	u.report.Ceremony, u.report.others = string(id), u.helpers(c, h.Name())+", "+timeLeft(c, u.o.Now())
+	return err
+}
+
+// helpers names the other custodians whose share some sealed node lacks. A node that has fewer shares than it has accepted was restarted, and may lack anybody's.
+func (u *unseal) helpers(c fsm.Ceremony, self fsm.CustodianName) string {
+	var names []string
+	for _, who := range u.standing.current().Custodians {
+		if who.Name != self && slices.ContainsFunc(u.report.Nodes, func(n NodeReport) bool {
+			accepted := slices.DeleteFunc(slices.Clone(c.Verdicts), func(v fsm.ShareVerdict) bool { return string(v.Node) != n.Node || !v.Accepted })
+			return n.Missing() > 0 && (int(n.Have) < len(accepted) || !slices.ContainsFunc(accepted, func(v fsm.ShareVerdict) bool { return v.Custodian == who.Name }))
+		}) {
+			names = append(names, string(who.Name))
+		}
 	}
-	return u.judge(h.Name(), c, reply.GetVerdicts())
+	if len(names) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(names, ", ") + ") must run this"
 }
 
 // share opens the holder's share, once the roster chain starts at its pin, and checks it against the master in force: a node that
@@ -281,5 +295,35 @@ func (u *unseal) sayMissing() {
 		if m := n.Missing(); m > 0 {
 			u.say.sayf("node %s needs %d more of %d shares", n.Node, m, n.Need)
 		}
+	}
+}
+
+// silenceTime is how long a person waits before he is told why nothing happens.
+const silenceTime = 4 * time.Second
+
+// explainSilence says what a cluster lacks that does not answer. Its status needs no quorum.
+func explainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Progress) {
+	if end, bounded := ctx.Deadline(); bounded && time.Until(end) < 4*silenceTime {
+		return // the time is needed for the unseal itself
+	}
+	asking, cancel := context.WithTimeout(ctx, silenceTime)
+	defer cancel()
+	if _, err := vaultpb.NewCeremoniesClient(conn).GetRosters(asking, &vaultpb.GetRostersRequest{}); !transient(ctx, err) {
+		return
+	}
+	asking, cancel = context.WithTimeout(ctx, 2*silenceTime)
+	defer cancel()
+	s, err := vaultpb.NewClusterClient(conn).Status(asking, &vaultpb.StatusRequest{})
+	var down []string
+	for _, n := range s.GetNodes() {
+		if n.GetRole() == "unreachable" {
+			down = append(down, n.GetId())
+		}
+	}
+	switch {
+	case transient(ctx, err):
+		say.sayf("No node answers. Ask who runs them to start them, and look at your own network. This program tries on for a while.")
+	case s.GetLeaderless() != "" && len(down) > 0:
+		say.sayf("Too few nodes run: not %s. More than half are needed before a share can be given. Ask who runs them to start them. This program tries on for a while.", strings.Join(down, ", "))
 	}
 }

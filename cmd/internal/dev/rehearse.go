@@ -254,7 +254,7 @@ func (r *rehearsal) generate(ctx context.Context) error {
 		_, err := custody.Genesis(ctx, r.api, both, custody.Options{}, nil)
 		return err
 	}, func(ctx context.Context) error {
-		return r.task(ctx, "You got your share of the master key", "Bob, Carol and the nodes read:\n  "+custody.Words(c, "\n  "), generateLine, "--roster", custody.Words(c, " "))
+		return r.task(ctx, "In the honest ceremony you got your share", "Bob, Carol and the nodes read:\n  "+custody.Words(c, "\n  "), generateLine, "--roster", custody.Words(c, " "))
 	})
 }
 

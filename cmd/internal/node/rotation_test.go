@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -192,6 +193,7 @@ func TestTheLeaderDiesAtEveryStep(t *testing.T) {
 	}
 	for _, newMaster := range []bool{true, false} {
 		inWorld(t, func(w *world) {
+			w.tune = func(c *cluster.Config) { c.EraseEvery = time.Second }
 			w.withPeers(3)
 			same := w.stock(fsm.MaxRewrapped + 1)
 			for after, killed := uint64(1), true; killed; after += stride {
@@ -201,7 +203,7 @@ func TestTheLeaderDiesAtEveryStep(t *testing.T) {
 				for _, p := range w.live() {
 					w.comesBack(p.id)
 				}
-				w.reaches(fsm.StepDone, 11*time.Minute)
+				w.reaches(fsm.StepDone, time.Minute)
 				_, err = custody.Forget(w.ctx(), w.asCustodian(w.holders()[0]), w.holders(), true, custody.Options{}, nil)
 				w.must(err)
 				same(w.live()[after%3])
