@@ -146,7 +146,8 @@ func (v Verified) custodiansAgree() error {
 	}
 	facts := signed.facts()
 	facts.Check, facts.Commitments, facts.Transcript = v.Facts.Check, v.Facts.Commitments, v.Facts.Transcript
-	if !reflect.DeepEqual(facts, v.Facts) || signed.after.Exception != "" && !slices.Contains(v.Exceptions, Exception{signed.after.Dependence(), signed.after.Exception}) {
+	excused := func(e Exception) bool { return e.Reason == signed.after.Exception } // the words around it may change with releases
+	if !reflect.DeepEqual(facts, v.Facts) || signed.after.Exception != "" && !slices.ContainsFunc(v.Exceptions, excused) {
 		return fmt.Errorf("%w: they say other things than the roster that the custodians have signed", ErrMinutes)
 	}
 	if !slices.EqualFunc(signed.people(), v.People, func(a, b Person) bool {

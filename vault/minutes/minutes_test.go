@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"testing"
 
@@ -94,4 +95,15 @@ func FuzzVerify(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// TestMinutesOfAnEarlierDayVerify: people keep them for years.
+func TestMinutesOfAnEarlierDayVerify(t *testing.T) {
+	file, err := os.ReadFile("testdata/change-custodians.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v, err := minutes.Verify(file); err != nil || !v.Vouched() || len(v.Exceptions) == 0 {
+		t.Errorf("%+v, %v", v.Exceptions, err)
+	}
 }
