@@ -434,7 +434,7 @@ func TestTheBackupThatRetiresAMasterOpensWithTheSharesInForce(t *testing.T) {
 func TestAProcessThatOutlivesItsRestartKeyExposesTheMaster(t *testing.T) {
 	s := openCluster(t)
 	s.must(fsm.ReturnRestartKey{Key: fsm.RestartKey{Node: "n2", Boot: "boot-n2", Made: s.index}, To: "copy", By: "n1"})
-	s.must(s.opens("n2", 1, true))
+	s.must(s.opens("n2", 1, false)) // by the process, or by the copy in its name
 	s.redeal(s.change(false, 2, "ada", "bo"))
 	if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "node n2") {
 		t.Errorf("%q", said)

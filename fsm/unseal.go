@@ -150,7 +150,7 @@ func (c RecordNodeUnsealed) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if c.Serving && n.Restart != nil && n.Restart.Made >= n.OpenedAt && n.Restart.To != c.Boot && n.Generation == x.state.cluster.MasterGeneration {
+	if c.Boot == n.UnsealedBoot && n.Restart != nil && n.Restart.Made >= n.OpenedAt && n.Restart.To != c.Boot && n.Generation == x.state.cluster.MasterGeneration {
 		m := *x.state.master // this process lives, and another one has got its restart key
 		m.Copied, x.state.master = n.ID, &m
 	}

@@ -303,8 +303,13 @@ func (i *Identity) Outdated(r fsm.Roster) []StoredShare {
 // Forget drops them.
 func (i *Identity) Forget(r fsm.Roster) {
 	for _, old := range i.Outdated(r) {
-		i.shares = slices.DeleteFunc(i.shares, func(s StoredShare) bool { return s.ClusterID == old.ClusterID && s.Ceremony == old.Ceremony })
+		i.Drop(old.ClusterID, old.Ceremony)
 	}
+}
+
+// Drop removes the share of one ceremony.
+func (i *Identity) Drop(clusterID string, c fsm.CeremonyID) {
+	i.shares = slices.DeleteFunc(i.shares, func(s StoredShare) bool { return s.ClusterID == clusterID && s.Ceremony == c })
 }
 
 // Contribution is this custodian's entropy for a ceremony. It follows from the secret signing key, so a program that was interrupted finds it again, and no disk has it.

@@ -141,6 +141,8 @@ func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Cer
 	for _, h := range holders {
 		if absent := ceremony.CheckMember(f.first.Roster, h.Public()); absent == nil {
 			f.participants = append(f.participants, newParticipant(h))
+		} else if f.first.Phase != fsm.PhaseDone && anothersCard(f.first.Roster, h, holders) {
+			return nil, fmt.Errorf("%w: the ceremony has a card under your name, %s, that is not that of %s. If you have made a new identity, add that file with another --identity. If not, somebody poses as you: tell the others to say no", ErrShown, h.Name(), h.path)
 		} else if !slices.Contains(f.givers, h) && f.first.Phase != fsm.PhaseDone {
 			return nil, absent
 		}
@@ -152,6 +154,13 @@ func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Cer
 		return nil, err
 	}
 	return shown, f.agreeToChange(ctx, holders)
+}
+
+// anothersCard reports that a roster has a holder's name with a card that is of none of the files here. He would read the right words to the others, and so vouch for a stranger.
+func anothersCard(r fsm.Roster, h *Holder, holders []*Holder) bool {
+	return slices.ContainsFunc(r.Custodians, func(c fsm.Custodian) bool {
+		return c.Name == h.Name() && !slices.ContainsFunc(holders, func(here *Holder) bool { return c.Equal(here.Public()) })
+	})
 }
 
 // sameDay is for how long the command that began a ceremony, given again, means that ceremony and no other.
@@ -172,8 +181,8 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 		switch {
 		case !strings.HasPrefix(shown.GetId(), f.o.Ceremony):
 		case f.change.Reason != "" && !f.change.leadsTo(before, c):
-			if c.EndedAt.IsZero() && f.expired(c) == nil {
-				f.say.sayf("Beware: %s has begun another such ceremony. The first to end puts an end to the other.", c.StartedBy.Name())
+			if c.Phase != fsm.PhaseDone && c.Phase != fsm.PhaseAborted && f.expired(c) == nil {
+				f.say.sayf("Beware: %s has begun another such ceremony. The first to end puts an end to the other. To join that one, say no here, and give --identity alone.", fsm.Actor(shown.GetStartedBy()).Name())
 			}
 		case c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted:
 			if ended == nil || ended.GetId() != string(f.before.current().Dealing) || c.Roster.Version > f.before.current().Version {
@@ -235,7 +244,9 @@ func (f *changeFlow) withdraw(ctx context.Context, why error) {
 	}
 	if _, err := f.api.AbortCeremony(ctx, &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: string(f.first.ID), Reason: "who began it said no"}); err != nil {
 		f.say.sayf("the ceremony is still open; end it with: conclave ceremony abort %s --reason TEXT --identity FILE", f.first.ID)
+		return
 	}
+	f.say.sayf("the ceremony that you began is ended")
 }
 
 func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
@@ -285,7 +296,7 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 		f.say.lines(describeChange(f.before.chain, f.first, "\n"+introduce(come)) + "\n")
 		return nil
 	}
-	ask := "Every custodian who takes part must read you the same words, in person or by telephone. Is this what was agreed, and did all read the same words?"
+	ask := "Everybody who takes part, and above all each owner of a new card, must read you the same words, in person or by telephone. Is this what was agreed, and did all read the same words?"
 	if f.change.Reason != "" {
 		ask = "Call the others now. Each runs this command with --identity alone, and must read you the same words. Is this what was agreed, and did all read the same words?"
 	}

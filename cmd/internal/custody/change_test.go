@@ -202,3 +202,28 @@ func TestTwoChangesAtOnce(t *testing.T) {
 		t.Errorf("%v, in %v", err, e.out["id"])
 	}
 }
+
+// TestNobodyVouchesForAStrangerUnderHisName: with his present file bob would see the same words as alice, and read them to her.
+func TestNobodyVouchesForAStrangerUnderHisName(t *testing.T) {
+	c, p, stranger := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "bob")
+	start(t, c, 2, p)
+	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+		t.Fatal(err)
+	}
+	var said strings.Builder
+	o, dial := quick(), func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
+	o.NoWait = true
+	begins := func(who int, change custody.Change) error {
+		_, err := custody.ChangeShares(within(t), dial, p.holders[who:who+1], change, o, func(text string) { said.WriteString(text) })
+		return err
+	}
+	if err := begins(0, custody.Change{Reason: "a new laptop", Remove: []string{"bob"}, Add: stranger.cards}); err != nil {
+		t.Fatal(err)
+	}
+	if err := begins(1, custody.Change{}); !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "a card under your name") {
+		t.Error(err)
+	}
+	if err := begins(2, custody.Change{Reason: "three", Threshold: 3}); err != nil || strings.Count(said.String(), "Beware: alice has begun") != 1 {
+		t.Errorf("%v: %s", err, said.String())
+	}
+}

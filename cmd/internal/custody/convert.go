@@ -86,6 +86,9 @@ func ceremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
 				Custodian: fsm.CustodianName(e.GetCustodian()), Commitment: e.GetCommitment(), Revealed: e.GetRevealed(), Acknowledged: e.GetAcknowledged(),
 			}
 		}),
+		Steps: each(c.GetSteps(), func(s *vaultpb.CeremonyStep) fsm.CeremonyStep {
+			return fsm.CeremonyStep{Who: s.GetWho(), Action: s.GetAction()}
+		}),
 		Verdicts: each(c.GetVerdicts(), func(v *vaultpb.ShareVerdict) fsm.ShareVerdict {
 			return fsm.ShareVerdict{Custodian: fsm.CustodianName(v.GetCustodian()), Node: fsm.NodeID(v.GetNode()), Accepted: v.GetAccepted(), Reason: v.GetReason()}
 		}),

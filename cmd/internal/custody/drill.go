@@ -3,6 +3,7 @@ package custody
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,6 +95,9 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 	if err != nil {
 		return 0, err
 	}
+	if o.Ceremony != "" {
+		return forgetAborted(ctx, t, s, holders)
+	}
 	if step := fsm.Step(s.master.GetRotation().GetStep()); step.Wraps() || step == fsm.StepBackup {
 		return 0, fmt.Errorf("%w: the former master is not retired yet, so the old shares may open the only good backup; see conclave status", ErrCeremony)
 	}
@@ -118,9 +122,30 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		}
 		for _, kept := range h.Shares() {
 			if kept.ClusterID == s.clusterID() && !kept.OpensFor(s.current()) {
-				say.sayf("%s keeps the share of ceremony %s: it was dealt after the one in force. If the cluster was restored, newer backups need it", h.Name(), kept.Ceremony)
+				say.sayf("%s keeps the share of ceremony %s: it was dealt after the one in force. If the cluster was restored, newer backups need it. Else drop it with --ceremony %[2]s", h.Name(), kept.Ceremony)
 			}
 		}
+	}
+	return dropped, nil
+}
+
+// forgetAborted drops the shares of one ceremony that came to nothing.
+func forgetAborted(ctx context.Context, t talk, s standing, holders []*Holder) (dropped int, err error) {
+	c, err := t.ceremony(ctx, t.o.Ceremony)
+	if err != nil {
+		return 0, err
+	}
+	id := fsm.CeremonyID(t.o.Ceremony)
+	for _, h := range holders {
+		shares := h.Shares()
+		at := slices.IndexFunc(shares, func(held ceremony.StoredShare) bool { return held.ClusterID == s.clusterID() && held.Ceremony == id })
+		if at < 0 || slices.ContainsFunc(s.chain, shares[at].OpensFor) || c != nil && c.GetPhase() != string(fsm.PhaseAborted) {
+			return dropped, badUsage("%s has no share of an aborted ceremony %s; conclave custodian show lists its shares", h.path, id)
+		}
+		if err := h.change(func(own *ceremony.Identity) error { own.Drop(s.clusterID(), id); return nil }); err != nil {
+			return dropped, err
+		}
+		dropped++
 	}
 	return dropped, nil
 }
@@ -128,6 +153,7 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 func forgetCommand(env Env) *cobra.Command {
 	var f memberFlags
 	var sure bool
+	var aborted string
 	cmd := &cobra.Command{
 		Use:   "forget --identity FILE…",
 		Short: "Drop your old shares, when no backup needs them any more",
@@ -140,15 +166,21 @@ As long as enough old shares exist, those backups can be opened, with keys in th
 				return badUsage("--identity is needed")
 			}
 			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
-				dropped, err := Forget(cmd.Context(), api, holders, sure, f.options(env), progress(env))
+				o := f.options(env)
+				o.Ceremony = aborted
+				dropped, err := Forget(cmd.Context(), api, holders, sure, o, progress(env))
 				if err != nil {
 					return err
+				}
+				if dropped == 0 {
+					return env.PrintText(map[string]int{"shares_dropped": 0}, "There is no old share to drop.\n")
 				}
 				return env.PrintText(map[string]int{"shares_dropped": dropped},
 					fmt.Sprintf("The old shares are gone from %s. Copies still have them: replace those.\n", strings.Join(f.files, " and ")))
 			})
 		},
 	}
+	cmd.Flags().StringVar(&aborted, "ceremony", "", "drop only the share of the aborted ceremony with this `id`; not after a restore, when newer backups may need it")
 	cmd.Flags().BoolVar(&sure, "backups-replaced", false, "a later backup is verified, and nobody needs an earlier one; without it you are asked")
 	f.register(cmd)
 	return cmd

@@ -778,7 +778,7 @@ func TestTheDealingNodeRestarts(t *testing.T) {
 		return ctx.Err()
 	}
 	_, err := custody.Genesis(within(t), c.api, p.holders, o, nil)
-	if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "the dealing node n1 lost its part; an administrator opens another one") {
+	if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "the dealing node n1 lost its part (says ada); an administrator opens another one") {
 		t.Error(err)
 	}
 }

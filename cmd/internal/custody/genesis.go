@@ -119,7 +119,9 @@ func (g *dealing) check(holders []*Holder) error {
 		return err
 	}
 	for _, h := range holders {
-		if err := ceremony.CheckMember(r, h.Public()); err != nil {
+		if err := ceremony.CheckMember(r, h.Public()); err != nil && c.Phase == fsm.PhaseDone {
+			return fmt.Errorf("%w; the master key is made already. To open the cluster: conclave unseal. To take somebody's place: conclave ceremony change-custodians", err)
+		} else if err != nil {
 			return err
 		}
 		if pinned, ok := h.Pinned(r.ClusterID); ok && pinned != hash {
@@ -174,6 +176,9 @@ func (g *dealing) ready() error {
 }
 
 func aborted(c fsm.Ceremony) error {
+	if n := len(c.Steps); n > 0 { // the reason is somebody's word
+		c.Reason += " (says " + cmp.Or(fsm.Actor(c.Steps[n-1].Who).Name(), c.Steps[n-1].Who) + ")"
+	}
 	if c.Purpose.Changes() && c.Deal != nil {
 		return fmt.Errorf("%w: ceremony %s was aborted: %s. The old shares stay in force. But new ones had been dealt, and any %d of %s can open the master with them; if they must not: conclave ceremony rotate-master",
 			ErrCeremony, c.ID, c.Reason, c.Roster.Threshold, custodianNames(c.Roster))

@@ -77,6 +77,9 @@ func (r UnsealReport) leftOut(known []string) error {
 	var out []string
 	for _, n := range r.Nodes {
 		if !n.Unsealed && n.Need == 0 && !slices.Contains(known, n.Node) {
+			if strings.Contains(n.Reason, "unreachable") {
+				n.Reason = "it is off or unreachable, and needs shares when it is back"
+			}
 			out = append(out, fmt.Sprintf("%s: %s", n.Node, n.Reason))
 		}
 	}
@@ -322,7 +325,7 @@ func explainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Prog
 	}
 	switch {
 	case transient(ctx, err):
-		say.sayf("No node answers. Ask who runs them to start them, and look at your own network. This program tries on for a while.")
+		say.sayf("Too few nodes answer: more than half of them must run. Ask who runs them. If they do run, look at your own network. This program tries on for a while.")
 	case s.GetLeaderless() != "" && len(down) > 0:
 		say.sayf("Too few nodes run: not %s. More than half are needed before a share can be given. Ask who runs them to start them. This program tries on for a while.", strings.Join(down, ", "))
 	}

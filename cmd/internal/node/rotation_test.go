@@ -478,3 +478,25 @@ func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
 		w.must(err)
 	})
 }
+
+func TestTheShareOfAnAbortedChangeIsDroppedByName(t *testing.T) {
+	inWorld(t, func(w *world) {
+		p, all := w.unsealed(3), w.holders()
+		for len(all[0].Shares()) < 2 { // carol never comes
+			w.must(w.changesWith(custody.Options{Script: true, NoWait: true}, custody.Change{Reason: "anew"}, all[0], all[1]))
+		}
+		forget := func(id fsm.CeremonyID) error {
+			_, err := custody.Forget(w.ctx(), w.asCustodian(all[0]), all[:1], false, custody.Options{Ceremony: string(id)}, nil)
+			return err
+		}
+		inForce, undone := all[0].Shares()[0].Ceremony, all[0].Shares()[1].Ceremony
+		if forget(inForce) == nil || forget(undone) == nil {
+			t.Fatal("the share in force, or that of an open ceremony, is dropped")
+		}
+		_, err := p.vault.Control.Order(w.ctx(), w.admin, request(), fsm.SealCluster{})
+		w.must(err)
+		if w.must(forget(undone)); len(all[0].Shares()) != 1 {
+			t.Error("it is still there")
+		}
+	})
+}
