@@ -93,7 +93,7 @@ func (c *ownCluster) despiteCarol(t *testing.T) {
 	c.admin.document(t, &hers, "pki", "request", "--name", "eve", "--out", eve)
 	c.admin.ok(t, append([]string{"ceremony", "appoint", "--request", eve + ".csr", "--fingerprint", hers.Key}, c.as("carol")...)...)
 	c.admin.document(t, &made, "pki", "request", "--name", "erin", "--out", erin)
-	here := []string{"dora.csr", erin + ".csr", "SHA256", made.Key, "--identity alice.key", "", "--identity bob.key", ""}
+	here := []string{"dora.csr", erin + ".csr", "SHA256", made.Key, "--identity alice.identity", "", "--identity bob.identity", ""}
 	begun := says(t, "last-administrator.md", "ceremony appoint --ceremony new", here...)
 	id := c.admin.field(t, "ceremony", append(begun, c.as("alice")...)...)
 	c.admin.refuses(t, 4, "alice began ceremony", append([]string{"ceremony", "abort", id, "--reason", "no"}, c.as("carol")...)...)

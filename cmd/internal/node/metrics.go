@@ -50,12 +50,15 @@ func (n *node) gauges(p metrics.Scrape) {
 		p.Flag("conclave_member_gone", "1 if this node gossips and does not hear a member. This covers witnesses, which cannot be scraped.", gone, "member", string(m.ID))
 	}
 	for _, m := range s.Nodes() {
+		var at int64
 		if m.Restart != nil {
-			p.Gauge("conclave_member_restarted_timestamp_seconds", "When a member last got its restart key back, and needed no custodian.", float64(m.Restart.At.Time().Unix()), "member", string(m.ID))
+			at = m.Restart.At.Time().Unix()
 		}
+		p.Gauge("conclave_member_restarted_timestamp_seconds", "When a member last got its restart key back, and needed no custodian; 0: never.", float64(at), "member", string(m.ID))
 	}
 	overdue := slices.DeleteFunc(s.Ceremonies().Drills(), func(d fsm.Drill) bool { return !d.Overdue(now) })
 	p.Gauge("conclave_drills_overdue", "Custodians who have not shown their share for 180 days.", float64(len(overdue)))
+	p.Flag("conclave_master_exposed", "1 if a copy of a node, or shares of an aborted ceremony, open the master; conclave status says which.", s.Ceremonies().Exposure() != "")
 	p.Flag("conclave_master_rotating", "1 from a new master until every node has erased the former one.", s.Rotation().Step(s) != fsm.StepDone)
 	var waited time.Duration
 	for _, b := range s.Barriers().Pending() {

@@ -43,11 +43,18 @@ groups:
           description: Call the custodians. See conclave help unseal.
 
       - alert: ConclaveRestartedWithoutCustodians
-        expr: time() - max by (member) (conclave_member_restarted_timestamp_seconds) < 3600
+        expr: time() - max by (member) (conclave_member_restarted_timestamp_seconds > 0) < 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} has restarted, and another node has unsealed it."
           description: If nobody restarted it, somebody else has the machine. See conclave help machine-stolen.
+
+      - alert: ConclaveMasterExposed
+        expr: max(conclave_master_exposed) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Somebody has the master, or enough shares of it, who should not.
+          description: conclave status says who. See conclave help rotate-master.
 
       - alert: ConclaveDrillOverdue
         expr: max(conclave_drills_overdue) > 0

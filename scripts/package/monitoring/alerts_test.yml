@@ -260,3 +260,26 @@ tests:
           - {labels: '{alertname="ConclaveManyRefusals"}', value: 1}
           - {labels: '{alertname="ConclavePortRefusals", instance="n1"}', value: 1}
           - {labels: '{alertname="ConclaveSpansDropped", instance="n1"}', value: 1}
+
+  - name: n2 restarts and n3 never has, a drill is late, the master is exposed, and its rotation is not ended
+    interval: 1m
+    input_series:
+      - {series: 'conclave_member_restarted_timestamp_seconds{job="conclave", instance="n1", member="n2"}', values: 60+0x1500}
+      - {series: 'conclave_member_restarted_timestamp_seconds{job="conclave", instance="n1", member="n3"}', values: 0+0x1500}
+      - {series: 'conclave_drills_overdue{job="conclave", instance="n1"}', values: 1+0x60 0+0x1440}
+      - {series: 'conclave_master_exposed{job="conclave", instance="n1"}', values: 1+0x10 0+0x1490}
+      - {series: 'conclave_master_rotating{job="conclave", instance="n1"}', values: 0+0x10 1+0x1490}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ConclaveRestartedWithoutCustodians"}', value: 1}
+          - {labels: '{alertname="ConclaveDrillOverdue"}', value: 1}
+          - {labels: '{alertname="ConclaveMasterExposed"}', value: 1}
+      - expr: *firing
+        eval_time: 2h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 24h30m
+        exp_samples:
+          - {labels: '{alertname="ConclaveRotationUnfinished"}', value: 1}
