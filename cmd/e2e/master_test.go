@@ -167,7 +167,7 @@ func BenchmarkRotateMaster(b *testing.B) {
 	for _, device := range []string{"soft", "soft,softhsm,softhsm", "softhsm"} {
 		b.Run(device, func(b *testing.B) {
 			c := dev(b, "--hsm", device)
-			made := stockKeys(b, c.sdk(b, c.admin), 10_000)
+			made := stockKeys(b, c.sdk(b, c.admin, c.nodes[0].api), 10_000)
 			args := []string{"ceremony", "rotate-master"}
 			for _, name := range custodians {
 				args = append(args, "--identity", c.custodian(name))
