@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -163,7 +164,10 @@ func (s *Secret) Deposit(dir string, to ceremony.BackupRecipient) error {
 	if err != nil {
 		return err
 	}
-	d, _ := ReadDeposits(dir) // a file that cannot be read has nothing to keep
+	d, err := ReadDeposits(dir) // a file that is missing or damaged has nothing to keep
+	if unread := new(fs.PathError); errors.As(err, &unread) && !errors.Is(err, fs.ErrNotExist) {
+		return err // it may be whole, and have the only deposits for earlier masters
+	}
 	d.all = slices.DeleteFunc(d.all, func(one deposit) bool { return bytes.Equal(one.To, to) })
 	text, err := json.Marshal(append(d.all, deposit{To: to, Sealed: sealed}))
 	if err != nil {
