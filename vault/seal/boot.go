@@ -3,8 +3,12 @@ package seal
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"fmt"
+	"log/slog"
 
 	"github.com/google/uuid"
+
+	"github.com/conclave-vault/conclave/hsm"
 )
 
 // Boot is what tells a process from a copy of its node. Its ID is in the log, for all to read. Only the process has what the ID is the hash of, and it shows that to
@@ -19,3 +23,9 @@ func NewBoot() (b Boot) {
 
 // ID is the process's name in the cluster.
 func (b Boot) ID() string { return uuid.NewHash(sha256.New(), uuid.Nil, b[:], 8).String() }
+
+// Format keeps it out of messages.
+func (Boot) Format(s fmt.State, v rune) { hsm.Redacted{}.Format(s, v) }
+
+// LogValue keeps it out of logs.
+func (Boot) LogValue() slog.Value { return hsm.Redacted{}.LogValue() }
