@@ -98,7 +98,7 @@ func (w *world) destroyedMeansGone() {
 	w.create(first, "kept", hsm.ECDSAP256)
 	public, kept := c.doom("doomed", 7), mustKey(first, "kept").Versions[0].PublicKey
 	w.create(first, "later", hsm.ECDSAP256)
-	time.Sleep(5 * time.Second)
+	time.Sleep(5 * time.Second) // of the bubble's clock
 
 	image := t.TempDir() // of all disks, before the destruction
 	for _, p := range w.live() {
@@ -262,7 +262,7 @@ func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
 			name := fsm.KeyName(fmt.Sprint("k", i))
 			away.leave("n3")
 			gone.Store(true)
-			time.Sleep(5 * time.Second)
+			time.Sleep(5 * time.Second) // of the bubble's clock
 			c.pass(7 * 24 * time.Hour)
 			w.within(20*time.Second, "the others have erased", func() bool {
 				d := mustKey(first, name).Versions[0].Destruction

@@ -110,7 +110,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 			if time.Sleep(45 * time.Second); !slices.Contains(w.node("n1").vault.Seal.Keeps(), "n3") {
 				w.t.Error("the key is forgotten before its time")
 			}
-			time.Sleep(15 * time.Second)
+			time.Sleep(15 * time.Second) // of the bubble's clock
 		},
 	} {
 		t.Run(why, func(t *testing.T) {
@@ -188,10 +188,10 @@ func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
 		}
 		asks("n1", "n3", "thief", "still heard")
 		w.cut("n3", "n1")
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second)             // of the bubble's clock
 		asks("n1", "n3", "thief", "still heard") // by n2
 		w.kill("n3")
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // of the bubble's clock
 		asks("n1", "n3", "thief", "")
 		asks("n2", "n3", "another", "somebody has a copy")
 		w.restart("n3")
@@ -208,7 +208,7 @@ func TestADeviceThatIsGoneForAMinuteNeedsNobody(t *testing.T) {
 		w.withPeers(3)
 		w.must(device().takeAway(w.ctx()))
 		w.within(5*time.Second, "n2 is sealed", w.node("n2").sealed)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // of the bubble's clock
 		device().away.Store(false)
 		w.comesBack("n2")
 		w.allKept()
@@ -225,7 +225,7 @@ func TestANodeThatWasSilencedTellsOfItsCopy(t *testing.T) {
 		w.must(err)
 		w.cut("n3", "n1")
 		w.cut("n3", "n2")
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // of the bubble's clock
 		payload, err := control.Encode(map[string]any{"made": file.Made, "boot": [32]byte{1}})
 		w.must(err)
 		_, err = w.node("n1").vault.Control.HandlePeer(w.ctx(), "n3", "restart-return", payload)

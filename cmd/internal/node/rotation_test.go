@@ -223,7 +223,7 @@ func (w *world) killsDuring(entries uint64, c custody.Change) (killed bool) {
 			err = w.changes(c, holders...)
 		}
 		for try := 0; c.NewMaster && err == nil && w.retire() != nil && try < 100; try++ {
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond) // of the bubble's clock
 		}
 		done <- err
 	}()
@@ -236,7 +236,7 @@ func (w *world) killsDuring(entries uint64, c custody.Change) (killed bool) {
 	})
 	if killed {
 		w.kill(leader.id)
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // of the bubble's clock
 		w.restart(leader.id)
 	}
 	w.must(<-done)
