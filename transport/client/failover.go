@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -29,7 +30,8 @@ const (
 // Config.Timeout bounds it. args is not changed: an empty request_id is filled in a copy, and a request for a certificate is signed.
 //
 // The error is that of the node that decided. If none did before the context ended, it is of the most informative kind that was
-// seen, and names every node; for a write its metadata hold the request id under which the call can be repeated.
+// seen, and names every node; for a write its metadata hold the request id under which the call can be repeated. If ctx was cancelled,
+// the error is context.Canceled as well.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -86,6 +88,9 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, try attempt) error
 		heard.Store(seen.err().Error())
 		c.prefer(nil, order[0])
 		if !seen.hopeful() || !wait(ctx, pause) {
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return cancelled{seen.err()}
+			}
 			return seen.err()
 		}
 	}
@@ -104,7 +109,7 @@ func (c *Client) try(ctx context.Context, e *endpoint, others bool, try attempt)
 		defer cancel()
 	}
 	err := try(bounded, e)
-	if kind.Of(err) == kind.Deadline && bounded.Err() != nil && ctx.Err() == nil {
+	if kind.Of(err) == kind.Deadline && ended(bounded) != nil && ended(ctx) == nil {
 		return false, kind.New(kind.Unavailable, fmt.Sprintf("no answer within %v", c.cfg.AttemptTimeout), nil)
 	}
 	return !another(e, err), err
@@ -127,6 +132,14 @@ func another(e *endpoint, err error) bool {
 // busy reports whether a node refused because it has too much to do right now.
 func busy(err error) bool {
 	return kind.Of(err) == kind.Limit && kind.Metadata(err)[kind.MetaRetryAfter] != ""
+}
+
+// ended is ctx.Err, but goes by the clock as gRPC does: a call can end at its deadline before the context's timer has fired.
+func ended(ctx context.Context) error {
+	if deadline, has := ctx.Deadline(); has && ctx.Err() == nil && !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return ctx.Err()
 }
 
 // wait pauses for d, a third more or less so that clients do not come in step; false if ctx ends first.

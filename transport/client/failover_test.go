@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -161,6 +162,22 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 	if kind.ExitCode(err) != kind.ExitUnavailable || !strings.Contains(err.Error(), a) || !strings.Contains(err.Error(), b) ||
 		!strings.Contains(err.Error(), "connection refused") {
 		t.Errorf("%s: %v", kind.Of(err), err)
+	}
+}
+
+// TestACancelledCall is known by the context's error, and keeps the id under which a write can be repeated. A nil request is an empty one.
+func TestACancelledCall(t *testing.T) {
+	home := found(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	n1 := serve(t, home, func(call context.Context, _ proto.Message) (proto.Message, error) {
+		cancel()
+		<-call.Done()
+		return nil, call.Err()
+	})
+	_, err := connect(home, nil, n1.Addr).CreateKey(ctx, nil)
+	if !errors.Is(err, context.Canceled) || kind.Metadata(err)[client.MetaRequestID] == "" || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("%v, with %v", err, kind.Metadata(err))
 	}
 }
 

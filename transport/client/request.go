@@ -38,7 +38,8 @@ func withRequestID(args any) (any, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	filled := proto.Clone(message)
+	filled := message.ProtoReflect().New().Interface() // a clone of nil would be nil
+	proto.Merge(filled, message)
 	filled.ProtoReflect().Set(field, protoreflect.ValueOfString(id))
 	return filled, id, nil
 }

@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/transport/kind"
 )
@@ -36,7 +40,7 @@ func (s *sightings) add(ctx context.Context, address string, err error) {
 	}
 	if _, known := s.last[address]; !known {
 		s.order = append(s.order, address)
-	} else if ctx.Err() != nil && kind.Of(err) == kind.Deadline {
+	} else if ended(ctx) != nil && kind.Of(err) == kind.Deadline {
 		return
 	}
 	s.last[address] = err
@@ -106,7 +110,15 @@ func rank(err error, k kind.Kind) int {
 	return 1
 }
 
+// cancelled is the error of a call that its caller gave up.
+type cancelled struct{ error }
+
+func (c cancelled) Unwrap() []error { return []error{c.error, context.Canceled} }
+
 func words(err error) string {
+	if status.Code(err) == codes.Canceled || errors.Is(err, context.Canceled) {
+		return "interrupted before the answer"
+	}
 	if k := kind.Of(err); k == kind.Deadline {
 		return k.Meaning()
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ const maxSilence = 15 * time.Second
 // Watch yields the events of the lifecycle log as they are applied, from where query says, in order, none twice and none left out, across
 // ends of streams and losses of nodes. A reply without events tells only how far it is: its next_leaf, given as from_leaf to another Watch,
 // goes on there. It ends with the first error that another node or another try cannot mend, or when no node has answered for Config.Timeout,
-// or with ctx.
+// or with ctx. At the deadline of ctx the error is that of ctx only if it was watching; without a node it says why there was none.
 //
 //	for reply, err := range c.Watch(ctx, &vaultpb.WatchRequest{Prefix: "key/payments/"}) { … }
 func (c *Client) Watch(ctx context.Context, query *vaultpb.WatchRequest) iter.Seq2[*vaultpb.WatchReply, error] {
@@ -42,7 +43,7 @@ type watch struct {
 }
 
 func (w *watch) run(ctx context.Context) error {
-	seen := newSightings("")
+	seen, watching := newSightings(""), false // watching: the last node that had the time has answered
 	w.heard = time.Now()
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		order := w.client.order()
@@ -53,27 +54,34 @@ func (w *watch) run(ctx context.Context) error {
 			before := w.heard
 			err := w.stream(ctx, e)
 			switch {
-			case w.stopped || ctx.Err() != nil:
-				return ctx.Err()
-			case err != nil && !another(e, err):
+			case w.stopped:
+				return nil
+			case ended(ctx) == nil && err != nil && !another(e, err):
 				return err
-			}
-			if w.heard != before { // it answered: what other nodes said before is history
+			case w.heard != before: // it answered: what other nodes said before is history
 				w.client.prefer(e, order[0])
-				seen, pause = newSightings(""), firstPause
+				seen, pause, watching = newSightings(""), firstPause, true
+			case ended(ctx) == nil:
+				watching = false
 			}
-			if err != nil {
-				seen.add(ctx, e.address, err)
+			seen.add(ctx, e.address, cmp.Or(err, errStreamEnded))
+			if ended(ctx) != nil {
+				break
 			}
 		}
-		if time.Since(w.heard) > w.client.cfg.Timeout {
+		if ended(ctx) == nil && time.Since(w.heard) > w.client.cfg.Timeout && !watching {
 			return seen.err()
 		}
-		if !wait(ctx, pause) {
-			return ctx.Err()
+		if ended(ctx) != nil || !wait(ctx, pause) {
+			if err := ended(ctx); watching || errors.Is(err, context.Canceled) {
+				return err
+			}
+			return seen.err()
 		}
 	}
 }
+
+var errStreamEnded = kind.New(kind.Unavailable, "the node ended the stream", nil)
 
 // stream reads one stream of one node to its end; nil if the node ended it in good order.
 func (w *watch) stream(ctx context.Context, e *endpoint) error {

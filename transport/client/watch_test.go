@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,5 +108,41 @@ func TestWatchEnds(t *testing.T) {
 	}
 	if err := last(c, t.Context()); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("a closed client: %v", err)
+	}
+}
+
+// overdue is a context whose deadline passes and whose timer does not fire, as for a moment on a busy machine. gRPC goes by the clock.
+type overdue struct {
+	context.Context
+	passed atomic.Bool
+}
+
+func (o *overdue) Deadline() (time.Time, bool) { return time.Unix(1, 0), o.passed.Load() }
+
+// TestWatchAtItsDeadline: it has done its work if it was watching, and has not if it had no node.
+func TestWatchAtItsDeadline(t *testing.T) {
+	home := found(t)
+	ctx := &overdue{Context: t.Context()}
+	c := connect(home, func(c *client.Config) { c.Timeout = time.Nanosecond }, (&watched{some: 1}).serve(t, home))
+	var err error
+	for _, err = range c.Watch(ctx, &vaultpb.WatchRequest{}) {
+		ctx.passed.Store(true)
+	}
+	if !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("it was watching: %v", err)
+	}
+	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	address := closedAddress(t)
+	for _, err = range connect(home, nil, address).Watch(short, &vaultpb.WatchRequest{}) {
+	}
+	if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), address) {
+		t.Errorf("nobody was there: %v", err)
+	}
+	mute := func(c *client.Config) { c.Timeout = 50 * time.Millisecond }
+	for _, err = range connect(home, mute, (&watched{}).serve(t, home)).Watch(t.Context(), &vaultpb.WatchRequest{}) {
+	}
+	if kind.Of(err) != kind.Unavailable {
+		t.Errorf("a node that ends every stream without a word: %v", err)
 	}
 }
