@@ -288,7 +288,7 @@ func watchCommand(e *Env) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
 		Use: "watch", Short: "Print the events of the log as they happen", Args: cobra.NoArgs,
-		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice.
+		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice. If no node answers when --timeout ends, the exit code is 6.
 
 With -o json each event is one line. To go on after an interruption, give --from-leaf the leaf of the last event plus 1. Administrators and auditors see all events, users those of the keys that they may use.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
@@ -325,7 +325,7 @@ func watch(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchRequest
 	n := 0
 	for reply, err := range c.Watch(cmd.Context(), q) {
 		if err != nil {
-			return watchEnded(cmd, err)
+			return watchEnded(err)
 		}
 		sayFloor(e, reply.GetArchived())
 		for _, item := range reply.GetItems() {
@@ -337,12 +337,12 @@ func watch(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchRequest
 			}
 		}
 	}
-	return watchEnded(cmd, nil)
+	return nil
 }
 
-// watchEnded: an interrupted watch did what it was to do.
-func watchEnded(cmd *cobra.Command, err error) error {
-	if cmd.Context().Err() != nil && errors.Is(err, cmd.Context().Err()) {
+// watchEnded: a watch that Ctrl-C or --timeout ends did what it was to do.
+func watchEnded(err error) error {
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil
 	}
 	return err
