@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -30,6 +31,19 @@ func splitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
 		pairs = append(pairs, &vaultpb.Label{Name: name, Value: value})
 	}
 	return pairs, nil
+}
+
+// secondLabel finds where a value goes on with what looks like another label.
+var secondLabel = regexp.MustCompile(`^([^=]+=[^=]*),([^=,]+=.*)$`)
+
+// labelsOf is splitPairs for labels. Other programs take a=b,c=d for two; here it would be one, and a grant for c=d would miss the key.
+func labelsOf(flag string, args []string) ([]*vaultpb.Label, error) {
+	for _, arg := range args {
+		if two := secondLabel.FindStringSubmatch(arg); two != nil {
+			return nil, badArgument(fmt.Sprintf("--%s takes one label, and %q looks like more", flag, arg), fmt.Sprintf("--%s %s --%[1]s %[3]s", flag, two[1], two[2]))
+		}
+	}
+	return splitPairs(flag, args)
 }
 
 // contextOf reads the --context arguments of a cipher.

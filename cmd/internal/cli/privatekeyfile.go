@@ -23,6 +23,9 @@ const pkcs8Advice = "PEM \"PRIVATE KEY\" (openssl pkey -in FILE)"
 // readMaterial reads a key file down to what is wrapped: PKCS#8 DER of a private key in any form that tools write, any other file as it is. The caller
 // wipes it.
 func readMaterial(e *Env, path string) ([]byte, error) {
+	if path == standardStream && isTerminal(e.deps.Stdin) {
+		return nil, badArgument("a terminal would show the key as it is typed", "name its file, or pipe it into this command")
+	}
 	file, err := e.readInput(path, maxMaterial, "one private key, or the raw secret")
 	if err != nil {
 		return nil, err

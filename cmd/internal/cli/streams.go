@@ -114,6 +114,17 @@ func sameFile(a, b string) bool {
 	return a == b || filepath.Base(a) == filepath.Base(b) && sameFile(filepath.Dir(a), filepath.Dir(b))
 }
 
+// sameOpenFile reports whether two streams are one file.
+func sameOpenFile(a, b any) bool {
+	stat := func(stream any) (info fs.FileInfo) {
+		if f, is := stream.(*os.File); is {
+			info, _ = f.Stat() // nil is the same as nothing
+		}
+		return info
+	}
+	return os.SameFile(stat(a), stat(b))
+}
+
 // spareInput refuses an output that is the input, for results from which whoever has them cannot make the input again.
 func spareInput(in, out, result, ending string) error {
 	if in == standardStream || out == "" || out == standardStream || !sameFile(in, out) {
