@@ -32,7 +32,7 @@ declare -A what=(
   [format]="gofmt has nothing to change"
   [generated]="the generated code is that of the .proto files, by its checksums"
   [test]="the tests of every package, with short forms of the campaigns; a user's first hour with a real cluster"
-  [dear]="tests that compute for long: several devices, the largest messages, passphrases"
+  [dear]="the tests that compute for long, which scripts/dear.txt lists"
   [vet]="go vet has no complaint"
   [generate]="the generators yield what is committed; the .proto files are well-formed"
   [static]="staticcheck, and the modules are what go.sum says"
@@ -89,8 +89,13 @@ apt_install() {
 export GOGC=${GOGC:-400}
 
 # Nobody debugs these binaries: without what a debugger needs, compiling takes a fifth less, and so does linking.
-GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false -ldflags=-s"
+# Packages are compiled side by side, so a compiler with one thread spares another sixth.
+GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1' -ldflags=-s"
 export GOFLAGS
+
+# The parts "test" and "dear" compile for longer than they compute. Without inlining our own packages take a third less; all other parts have it, as a release does.
+module=github.com/conclave-vault/conclave
+hurried="$GOFLAGS '-gcflags=$module/...=-dwarf=false -c=1 -l'"
 
 # Each test binary has a time limit of its own, so that a hang names its goroutines.
 limit=25m
@@ -98,7 +103,7 @@ limit=25m
 gotest() { go test -vet=off -timeout "$limit" "$@"; }
 
 # packages prints all but the end-to-end tests, which have parts of their own. The one that takes longest comes first: the others fill the second core.
-node=github.com/conclave-vault/conclave/cmd/internal/node
+node=$module/cmd/internal/node
 packages() { echo "$node"; go list ./... | grep -v -e "^$node$" -e /cmd/e2e; }
 
 part_format() {
@@ -117,16 +122,28 @@ part_vet() { go vet ./...; }
 # The first hour is not taken from go's cache, which does not see the program that is tested.
 part_test() {
   local code=0
+  GOFLAGS=$hurried
   go build ./cmd/internal/... # once, for both
   chosen e2e || gotest -count=1 -short -parallel 4 -run '^(TestCommon|TestSealedUntilCustodiansCome|TestEveryPageIsPlayed)$' ./cmd/e2e &
-  packages | { grep -vxF "$raced" || true; } | xargs -r go test -p $(($(nproc) + 1)) -vet=off -timeout "$limit" -short -skip "^(TestSoak|$dear)\$" || code=1
+  packages | { grep -vxF "$raced" || true; } | xargs -r go test -p $(($(nproc) + 1)) -vet=off -timeout "$limit" -short -skip "^TestSoak\$|$dear" || code=1
   wait $! || code=1
   return $code
 }
 
-dear='TestMixedCluster|TestMastersOfAnotherDevice|TestOtherTokenInItsPlace|TestNothingIsLeftOver|TestMeasuresEveryAlgorithm'
-dear+='|TestRaftMessagesHaveLimits|TestRaftMemoryIsCounted|TestAPassphraseIsChanged|TestLimitOfRequests|TestNoWayRoundAStop'
-part_dear() { git grep -lE "^func ($dear)\(" | sed 's|^|./|; s|/[^/]*$||' | sort -u | xargs go test -vet=off -timeout "$limit" -run "^($dear)\$"; }
+# dear matches the tests of scripts/dear.txt, for -run and -skip.
+dear=$(grep '^Test' scripts/dear.txt | sed 's|/|$/^|; s|.*|^&$|' | paste -sd '|')
+
+# A name that matches nothing is a mistake. What the part "race" runs whole is not run twice; of fsm it leaves these tests out.
+part_dear() {
+  local name dirs=''
+  for name in $(grep '^Test' scripts/dear.txt); do
+    dirs+=$(git grep -l "^func ${name%/*}(")$'\n' && [[ $name != */* || -n $(git ls-files "*/${name#*/}.txtar") ]] ||
+      { echo "scripts/dear.txt names $name, and there is no such test"; return 1; }
+  done
+  GOFLAGS=$hurried
+  sed -n "s|/[^/]*\$||; s|^.|$module/&|p" <<<"$dirs" | grep -v /cmd/e2e | sort -u | { grep -vxF "$(grep -vxF "$fsm" <<<"$raced")" || true; } |
+    xargs -r go test -vet=off -timeout "$limit" -run "$dear"
+}
 
 # Generated code is committed; what the pinned generators make must be what is there.
 part_generate() {
@@ -166,9 +183,9 @@ part_race() {
 }
 
 # covered: the tests of what reviewers trust first reach at least 95 % of its statements. Only there, because the detector makes each counter dear.
-fsm=${node%/cmd/*}/fsm
+fsm=$module/fsm
 covered() {
-  gotest -race -cover -skip "^($dear)\$" "$fsm" | awk '
+  gotest -race -cover -skip "$dear" "$fsm" | awk '
     { print }
     { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) { print "the tests of fsm cover less than 95 % of it"; bad = 1 } }
     END { exit bad }'
@@ -288,10 +305,11 @@ choose() {
   files=$(git diff --name-only "$1")
   all=$(packages)
   has() { grep -qE "$1" <<<"$files"; }
-  raced=$(sed -E 's|/testdata/.*|/x|; s|/[^/]*$||; s|^|'"${node%/cmd/*}"'/|' <<<"$files" | sort -u | grep -xF "$all" | grep -v '/cmd/internal/' || true)
+  raced=$(sed -E 's|/testdata/.*|/x|; s|/[^/]*$||; s|^|'"$module"'/|' <<<"$files" | sort -u | grep -xF "$all" | grep -v '/cmd/internal/' || true)
   ! has '^(cluster|fsm|hsm|vault|transport|cmd/internal/node|go[.])' || raced=$(printf '%s\n' "$node" "$raced" | awk '!seen[$0]++')
   parts=("${quick[@]}")
-  ! has '[.]go$|^go[.]' || parts+=(dear vet)
+  ! has '[.]go$|^go[.]|/testdata/|^cmd/manual/|^scripts/dear' || parts+=(dear)
+  ! has '[.]go$|^go[.]' || parts+=(vet)
   ! has '[.]proto$|[.]pb[.]go$|^buf|^scripts/(tools|generate)' || parts+=(generate)
   ! has '[.]go$|^go[.]' || parts+=(static)
   ! has '^hsm/|^go[.]' || parts+=(portable soaks)
