@@ -93,7 +93,7 @@ export GOGC=${GOGC:-400}
 GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1' -ldflags=-s"
 export GOFLAGS
 
-# The parts "test" and "dear" compile for longer than they compute. Without inlining our own packages take a third less; all other parts have it, as a release does.
+# The part "test" compiles for longer than it computes. Without inlining our own packages take a third less; all other parts have it, as a release does.
 module=github.com/conclave-vault/conclave
 hurried="$GOFLAGS '-gcflags=$module/...=-dwarf=false -c=1 -l'"
 
@@ -140,7 +140,6 @@ part_dear() {
     dirs+=$(git grep -l "^func ${name%/*}(")$'\n' && [[ $name != */* || -n $(git ls-files "*/${name#*/}.txtar") ]] ||
       { echo "scripts/dear.txt names $name, and there is no such test"; return 1; }
   done
-  GOFLAGS=$hurried
   sed -n "s|/[^/]*\$||; s|^.|$module/&|p" <<<"$dirs" | grep -v /cmd/e2e | sort -u | { grep -vxF "$(grep -vxF "$fsm" <<<"$raced")" || true; } |
     xargs -r go test -vet=off -timeout "$limit" -run "$dear"
 }
