@@ -338,6 +338,16 @@ func (c WithdrawIssued) apply(x *execution) error {
 	return RevokeIssued(c).revoke(x, x.entry.Actor)
 }
 
+// RevokedAbove finds the lowest certificate in a chain that is revoked, or whose public key has ended with another certificate; nil if there is none.
+func (is Issuers) RevokedAbove(c Chain) *Issued {
+	for _, id := range c.Above {
+		if above, has := is.state.issued.Get(id); has && (above.Revoked() || is.Banned(above, "") != nil) {
+			return above
+		}
+	}
+	return nil
+}
+
 // CompromisedAbove finds a certificate in a chain that a compromised version has signed; nil if there is none. The authority goes on issuing, because
 // verifiers still take its certificates, and servers need them until there is another root.
 func (is Issuers) CompromisedAbove(c Chain) *Issued {
@@ -359,7 +369,7 @@ func (is Issuers) CompromisedAbove(c Chain) *Issued {
 func (is Issuers) CountDistrusted() (n int) {
 	for _, i := range is.All() {
 		c, has := is.Signing(i.Key)
-		if v, _ := is.state.KeyRecord(i.Key).Version(c.Version); has && v.State == StateActive && (c.Stands(is.state) != nil || is.CompromisedAbove(c) != nil) {
+		if v, _ := is.state.KeyRecord(i.Key).Version(c.Version); has && v.State == StateActive && (is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil) {
 			n++
 		}
 	}

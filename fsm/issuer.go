@@ -368,10 +368,8 @@ func (c Chain) check(x *execution, k Key, others int) error {
 
 // Stands says why nothing is issued under a chain; nil if nothing is against it.
 func (c Chain) Stands(s *State) error {
-	for _, id := range c.Above {
-		if above, has := s.issued.Get(id); has && (above.Revoked() || IssuersOf(s).Banned(above, "") != nil) {
-			return refuse(CodeState, "certificate %s in the authority's chain is revoked: rotate the authority's key, and have it certified anew (conclave ca create)", id)
-		}
+	if above := IssuersOf(s).RevokedAbove(c); above != nil {
+		return refuse(CodeState, "certificate %s in the authority's chain is revoked: rotate the authority's key, and have it certified anew (conclave ca create)", above.ID())
 	}
 	return nil
 }

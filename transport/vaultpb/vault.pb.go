@@ -14572,6 +14572,7 @@ type Issuer struct {
 	Templates     []*Template            `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
 	Version       uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`                  // of x509: that of the key by which it issues now; 0: none has a certificate
 	NotAfter      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"` // of that version's chain, or its planned deactivation if that comes first
+	Warning       string                 `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`                   // that of the version by which it issues now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14655,6 +14656,13 @@ func (x *Issuer) GetNotAfter() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Issuer) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 type IssuerCertificate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -14667,6 +14675,7 @@ type IssuerCertificate struct {
 	Excluded      []string `protobuf:"bytes,7,rep,name=excluded,proto3" json:"excluded,omitempty"`
 	Usages        []string `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
 	PathLength    *uint32  `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: any
+	Warning       string   `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // the gravest thing that is against this version or its chain, for people; empty: nothing is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14762,6 +14771,13 @@ func (x *IssuerCertificate) GetPathLength() uint32 {
 		return *x.PathLength
 	}
 	return 0
+}
+
+func (x *IssuerCertificate) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // Template says what may be issued. A grant names it: key.issue with the context template=NAME.
@@ -20962,7 +20978,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x9e\x02\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xb8\x02\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -20970,7 +20986,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fcertificates\x18\x04 \x03(\v2$.conclave.vault.v1.IssuerCertificateR\fcertificates\x129\n" +
 	"\ttemplates\x18\x05 \x03(\v2\x1b.conclave.vault.v1.TemplateR\ttemplates\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x127\n" +
-	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\"\xb6\x02\n" +
+	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x18\n" +
+	"\awarning\x18\b \x01(\tR\awarning\"\xd0\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -20981,7 +20998,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bexcluded\x18\a \x03(\tR\bexcluded\x12\x16\n" +
 	"\x06usages\x18\b \x03(\tR\x06usages\x12$\n" +
 	"\vpath_length\x18\t \x01(\rH\x00R\n" +
-	"pathLength\x88\x01\x01B\x0e\n" +
+	"pathLength\x88\x01\x01\x12\x18\n" +
+	"\awarning\x18\n" +
+	" \x01(\tR\awarningB\x0e\n" +
 	"\f_path_length\"\xb7\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +

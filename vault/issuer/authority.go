@@ -291,3 +291,31 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	}
 	return done, err
 }
+
+// Warning says the gravest thing that is against a version of an authority, or against its chain; empty if nothing is.
+func (i Issuer) Warning(c fsm.Chain) string {
+	issuers := fsm.IssuersOf(i.State)
+	v, has := i.Record.Version(c.Version)
+	revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c)
+	var why string
+	switch {
+	case !has:
+		return ""
+	case !v.CompromisedAt.IsZero():
+		why = "is compromised"
+	case revoked != nil:
+		why = fmt.Sprintf("revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
+		if own, err := x509.ParseCertificate(c.Certificates[0]); err == nil && own.SerialNumber.Text(16) == revoked.Serial {
+			why = "is " + why
+		} else {
+			why = fmt.Sprintf("stands below certificate %s, which is %s", revoked.Serial, why)
+		}
+	case compromised != nil:
+		why = fmt.Sprintf("stands below version %d of %s, which is compromised", compromised.Version, compromised.Key)
+	case v.State != fsm.StateActive:
+		why = fmt.Sprintf("is %s, and signs no revocations", v.State)
+	default:
+		return ""
+	}
+	return fmt.Sprintf("version %d of %s %s", c.Version, i.Key, why)
+}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -314,10 +315,13 @@ func caList(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the authorities", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			err := printList(cmd, e, &pages, c.ListIssuers, &vaultpb.ListIssuersRequest{}, issuerTable)
-			if err == nil {
-				warnOfDistrust(cmd.Context(), e, c, "")
-			}
+			var listed []*vaultpb.Issuer
+			err := printList(cmd, e, &pages, func(ctx context.Context, q *vaultpb.ListIssuersRequest, opts ...grpc.CallOption) (*vaultpb.ListIssuersReply, error) {
+				page, err := c.ListIssuers(ctx, q, opts...)
+				listed = append(listed, page.GetItems()...)
+				return page, err
+			}, &vaultpb.ListIssuersRequest{}, issuerTable)
+			warnOf(e, listed)
 			return err
 		}),
 	}
@@ -328,20 +332,17 @@ func caList(e *Env) *cobra.Command {
 func caShow(e *Env) *cobra.Command {
 	return ofIssuer(e, "show NAME", "Show an authority with its certificates and templates", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
-		if err = e.show(reply, err); err == nil && len(reply.GetIssuer().GetCertificates()) > 0 {
-			warnOfDistrust(cmd.Context(), e, c, args[0])
-		}
-		return err
+		defer warnOf(e, reply.GetIssuer().GetCertificates())
+		return e.show(reply, err)
 	})
 }
 
-func warnOfDistrust(ctx context.Context, e *Env, c *client.Client, name string) {
-	lines, err := advice.Distrusted(ctx, c, name)
-	for _, line := range lines {
-		e.say("warning: %s", line)
-	}
-	if err != nil {
-		e.say("warning: it is not known whether an authority is revoked or compromised: %v", err)
+// warnOf says what the cluster has against authorities, or their versions.
+func warnOf[T interface{ GetWarning() string }](e *Env, all []T) {
+	for _, one := range all {
+		if one.GetWarning() != "" {
+			e.say("warning: %s", one.GetWarning())
+		}
 	}
 }
 
