@@ -150,7 +150,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	pb := briefIssuerToPB(i)
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
 	for n, c := range i.Chains {
-		pb.Certificates[n].Warning = i.Warning(c)
+		pb.Certificates[n].Warning = i.WarningOf(c)
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }
@@ -159,7 +159,7 @@ func briefIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
 	issuers := fsm.IssuersOf(i.State)
 	signing, _ := issuers.Signing(i.Key)
 	return &vaultpb.Issuer{
-		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warning: i.Warning(signing),
+		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warning: i.Warning(),
 	}
 }
 

@@ -14572,7 +14572,7 @@ type Issuer struct {
 	Templates     []*Template            `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
 	Version       uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`                  // of x509: that of the key by which it issues now; 0: none has a certificate
 	NotAfter      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"` // of that version's chain, or its planned deactivation if that comes first
-	Warning       string                 `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`                   // that of the version by which it issues now
+	Warning       string                 `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`                   // that of the version by which it issues now, or of a stolen one that is not revoked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

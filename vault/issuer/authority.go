@@ -292,23 +292,36 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	return done, err
 }
 
-// Warning says the gravest thing that is against a version of an authority, or against its chain; empty if nothing is.
-func (i Issuer) Warning(c fsm.Chain) string {
-	issuers := fsm.IssuersOf(i.State)
+// Warning is that of the version which issues now. If it has none, it is that of a stolen version which verifiers still trust.
+func (i Issuer) Warning() string {
+	signing, _ := fsm.IssuersOf(i.State).Signing(i.Key)
+	warning := i.WarningOf(signing)
+	for _, c := range i.Chains {
+		if warning == "" && i.stolenAndGood(c) != nil {
+			warning = i.WarningOf(c)
+		}
+	}
+	return warning
+}
+
+// WarningOf says the gravest thing that is against a version of an authority, or against its chain; empty if nothing is.
+func (i Issuer) WarningOf(c fsm.Chain) string {
 	v, has := i.Record.Version(c.Version)
-	revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c)
+	if !has || len(c.Certificates) == 0 {
+		return ""
+	}
+	issuers := fsm.IssuersOf(i.State)
+	stolen, revoked, compromised := i.stolenAndGood(c), issuers.RevokedAbove(c), issuers.CompromisedAbove(c)
 	var why string
 	switch {
-	case !has:
-		return ""
+	case stolen != nil:
+		why = fmt.Sprintf("is compromised, and %s has not revoked its certificate: conclave ca revoke %[1]s %s --cause ca-compromise", stolen.Key, stolen.Serial)
 	case !v.CompromisedAt.IsZero():
 		why = "is compromised"
 	case revoked != nil:
-		why = fmt.Sprintf("revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
-		if own, err := x509.ParseCertificate(c.Certificates[0]); err == nil && own.SerialNumber.Text(16) == revoked.Serial {
-			why = "is " + why
-		} else {
-			why = fmt.Sprintf("stands below certificate %s, which is %s", revoked.Serial, why)
+		why = fmt.Sprintf("is revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
+		if !bytes.Equal(revoked.Certificate, c.Certificates[0]) {
+			why = fmt.Sprintf("stands below certificate %s, which %s", revoked.Serial, why)
 		}
 	case compromised != nil:
 		why = fmt.Sprintf("stands below version %d of %s, which is compromised", compromised.Version, compromised.Key)
@@ -318,4 +331,17 @@ func (i Issuer) Warning(c fsm.Chain) string {
 		return ""
 	}
 	return fmt.Sprintf("version %d of %s %s", c.Version, i.Key, why)
+}
+
+// stolenAndGood is the certificate of a compromised version, if another authority of this cluster has issued it and still says that it is good.
+func (i Issuer) stolenAndGood(c fsm.Chain) *fsm.Issued {
+	issuers := fsm.IssuersOf(i.State)
+	if v, _ := i.Record.Version(c.Version); v.CompromisedAt.IsZero() || len(c.Above) == 0 || issuers.RevokedAbove(c) != nil || c.NotAfter < i.State.Time() {
+		return nil
+	}
+	key, serial, _ := strings.Cut(c.Above[0], ":")
+	if own := issuers.Issued(fsm.KeyName(key), serial); own != nil && own.Key != i.Key && bytes.Equal(own.Certificate, c.Certificates[0]) {
+		return own
+	}
+	return nil
 }
