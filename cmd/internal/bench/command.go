@@ -53,6 +53,9 @@ a node keeps open in its cache. A module that keeps what was freed for later sho
 			if each < minEach || each > maxEach {
 				return fmt.Errorf("--time %s: use %s to %s", each, minEach, maxEach)
 			}
+			if module != "" && kind != "softhsm" {
+				return errors.New("--softhsm-module needs --hsm softhsm")
+			}
 			dir, err := os.MkdirTemp("", "conclave-bench-")
 			if err != nil {
 				return err

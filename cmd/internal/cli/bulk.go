@@ -93,7 +93,7 @@ func bulkAction(e *Env, action string) *cobra.Command {
 			if slices.ContainsFunc(selectorFlags, cmd.Flags().Changed) == all {
 				return badArgument("choose keys either with --prefix, --label, --class, --algorithm and --state, or with --all", "")
 			}
-			labels, err := labelsOf("set", set)
+			labels, err := splitPairs("set", set)
 			if err != nil {
 				return err
 			}

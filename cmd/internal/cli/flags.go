@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -33,17 +34,52 @@ func splitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
 	return pairs, nil
 }
 
-// secondLabel finds where a value goes on with what looks like another label.
-var secondLabel = regexp.MustCompile(`^([^=]+=[^=]*),([^=,]+=.*)$`)
+// nextPair is where an argument goes on with what looks like another name=value.
+var nextPair = regexp.MustCompile(`\\?, *[\w.:/-]+=`)
 
-// labelsOf is splitPairs for labels. Other programs take a=b,c=d for two; here it would be one, and a grant for c=d would miss the key.
-func labelsOf(flag string, args []string) ([]*vaultpb.Label, error) {
-	for _, arg := range args {
-		if two := secondLabel.FindStringSubmatch(arg); two != nil {
-			return nil, badArgument(fmt.Sprintf("--%s takes one label, and %q looks like more", flag, arg), fmt.Sprintf("--%s %s --%[1]s %[3]s", flag, two[1], two[2]))
+// checkPairs refuses two pairs in one flag. Other programs take a=b,c=d for two. Here it would be one, and a deny or a filter would miss in silence.
+// A comma that belongs to the value is written \, where it looks like that, and the backslash is taken out.
+func checkPairs(cmd *cobra.Command) error {
+	for _, flag := range []string{"label", "remove-label", "remove", "set", "context", "require"} {
+		f := cmd.Flags().Lookup(flag)
+		if f == nil || !f.Changed {
+			continue
+		}
+		args, put := []string{f.Value.String()}, func([]string) error { return nil }
+		switch v := f.Value.(type) {
+		case pflag.SliceValue:
+			args, put = v.GetSlice(), v.Replace
+		case *single:
+			put = func(args []string) error { return v.Value.Set(args[0]) }
+		}
+		for i, arg := range args {
+			at := -1
+			if name, _, _ := strings.Cut(arg, "="); flag != "context" {
+				at = strings.Index(name, ",")
+			}
+			for _, next := range nextPair.FindAllStringIndex(arg, -1) {
+				if at < 0 && arg[next[0]] == ',' {
+					at = next[0]
+				}
+			}
+			if at >= 0 {
+				return badArgument(fmt.Sprintf(`--%s takes one at a time, and %q looks like several; a comma that belongs to the value is written '\,'`, flag, arg), severally(f, arg[:at], arg[at+1:]))
+			}
+			args[i] = nextPair.ReplaceAllStringFunc(arg, func(next string) string { return next[strings.Index(next, ","):] })
+		}
+		if err := put(args); err != nil {
+			return err
 		}
 	}
-	return splitPairs(flag, args)
+	return nil
+}
+
+// severally shows how a flag is repeated; empty if it cannot be.
+func severally(f *pflag.Flag, first, rest string) string {
+	if _, repeats := f.Value.(pflag.SliceValue); !repeats {
+		return ""
+	}
+	return fmt.Sprintf("--%s %s --%[1]s %[3]s", f.Name, first, strings.TrimSpace(rest))
 }
 
 // contextOf reads the --context arguments of a cipher.

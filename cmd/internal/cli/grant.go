@@ -125,10 +125,14 @@ func conditions(o object) any {
 	if o.get("factor") == true {
 		all = append(all, map[bool]string{false: "with a second factor", true: "without a second factor"}[o.get("deny") == true])
 	}
-	for _, name := range []string{"from", "hours", "context"} {
+	for _, name := range []string{"from", "hours"} {
 		if value := (look{}).cell(o.get(name)); value != empty {
 			all = append(all, name+" "+value)
 		}
+	}
+	pairs, _ := o.get("context").(object)
+	for _, pair := range pairs { // one by one, because a value may have commas
+		all = append(all, "context "+(look{}).cell(object{pair}))
 	}
 	return strings.Join(all, "; ")
 }

@@ -338,7 +338,7 @@ func (f *planFlags) update(cmd *cobra.Command, req *vaultpb.UpdateKeyRequest) (e
 
 func (f *planFlags) create(req *vaultpb.CreateKeyRequest) (err error) {
 	req.Description, req.Purpose, req.RotateEvery = f.description, f.purpose, f.rotate
-	if req.Labels, err = labelsOf("label", f.labels); err != nil {
+	if req.Labels, err = splitPairs("label", f.labels); err != nil {
 		return err
 	}
 	if req.Links, err = splitLinks("link", f.links); err != nil {

@@ -22,7 +22,7 @@ func keyUpdate(e *Env) *cobra.Command {
 	var owner string
 	var users userChange
 	c := keyArg(e, "update", "Change labels, words, links, owner and planned dates of a key", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
-		if req.SetLabels, err = labelsOf("label", plan.labels); err != nil {
+		if req.SetLabels, err = splitPairs("label", plan.labels); err != nil {
 			return err
 		}
 		if req.RemoveLinks, err = splitLinks("remove-link", unlink); err != nil {

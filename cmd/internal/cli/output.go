@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,9 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -281,92 +278,6 @@ func noField(path, there string) error {
 // maxPage is the largest page that the cluster gives.
 const maxPage = 1000
 
-// paging are the flags of a list. Without any, the whole list is printed, in both formats: a script that forgot to page must
-// not take the first page for everything.
-type paging struct {
-	size  int32
-	token string
-	limit int
-	none  string // what is said of a list with nothing in it
-}
-
-func (p *paging) flags(cmd *cobra.Command) {
-	cmd.Flags().Int32Var(&p.size, "page-size", 0, "print one page of at most this many (1 to 1000)")
-	cmd.Flags().StringVar(&p.token, "page-token", "", "print the page that follows: next_page_token of the page before")
-	cmd.Flags().IntVar(&p.limit, "limit", 0, "print at most this many, over all pages")
-}
-
-func (p *paging) check() error {
-	if p.size < 0 || p.size > maxPage || p.limit < 0 {
-		return badArgument("--page-size must be 1 to 1000 and --limit positive", "")
-	}
-	return nil
-}
-
-// onePage reports whether the user pages by hand.
-func (p *paging) onePage() bool { return p.size > 0 || p.token != "" }
-
-// next is the size of the next page after got items. It never asks for more than may be printed, so that the token that comes
-// with the last page continues exactly behind the last item.
-func (p *paging) next(got int) int32 {
-	size := p.size
-	if size == 0 {
-		size = maxPage
-	}
-	if p.limit > 0 {
-		size = min(size, int32(min(p.limit-got, maxPage)))
-	}
-	return size
-}
-
-// printList prints a list as the flags say: a table page by page as they come, JSON as one object, with all items in the place of the last page's.
-func printList[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of layout) error {
-	if err := p.check(); err != nil {
-		return err
-	}
-	return e.paged(func() error { return printPages(cmd, e, p, ask, query, of) })
-}
-
-func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of layout) error {
-	items, t, got := []any{}, e.look().table(of), 0
-	next := func(q Q, token string) {
-		fields := q.ProtoReflect().Descriptor().Fields()
-		q.ProtoReflect().Set(fields.ByName("page_size"), protoreflect.ValueOfInt32(p.next(got)))
-		q.ProtoReflect().Set(fields.ByName("page_token"), protoreflect.ValueOfString(token))
-	}
-	next(query, p.token)
-	var last object
-	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
-		if err != nil {
-			return err
-		}
-		last = message(any(reply).(proto.Message).ProtoReflect())
-		page, _ := last.get("items").([]any)
-		got += len(page)
-		if e.structured() {
-			items = append(items, page...)
-		} else if err := e.write(t.add(objects(page))); err != nil {
-			return err
-		}
-		if p.onePage() || p.limit > 0 && got >= p.limit {
-			break
-		}
-	}
-	if got == 0 && p.none != "" {
-		e.say("%s", p.none)
-	}
-	if last.get("archived") == nil { // only a list that begins at the log's floor speaks of it
-		last = last.without("archived")
-	}
-	if e.structured() {
-		return e.Print(append(object{{"items", items}}, last.without("items", "index")...))
-	}
-	if token := last.get("next_page_token"); token != "" {
-		e.say("there is more: --page-token %s", token)
-	}
-	return nil
-}
-
 func objects(items []any) []object {
 	rows := make([]object, len(items))
 	for i, item := range items {
@@ -440,7 +351,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
-		case "node", "class", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider":
+		case "node", "class", "ca", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider":
 			return group.CommandPath() + " list"
 		case "ceremony", "factor": // there has been none
 			return ""

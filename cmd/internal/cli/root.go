@@ -148,7 +148,7 @@ func (e *Env) frame(c *cobra.Command) {
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		e.started, e.args = true, args
-		if err := cmp.Or(checkEmptyFiles(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
+		if err := cmp.Or(checkEmptyFiles(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}
 		cancel, err := e.bound(cmd)

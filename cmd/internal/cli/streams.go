@@ -114,21 +114,27 @@ func sameFile(a, b string) bool {
 	return a == b || filepath.Base(a) == filepath.Base(b) && sameFile(filepath.Dir(a), filepath.Dir(b))
 }
 
-// sameOpenFile reports whether two streams are one file.
-func sameOpenFile(a, b any) bool {
-	stat := func(stream any) (info fs.FileInfo) {
-		if f, is := stream.(*os.File); is {
-			info, _ = f.Stat() // nil is the same as nothing
+// oneFile reports whether a result goes to the file that is read. Each is a path or a standard stream, which the shell may have led to a file.
+func (e *Env) oneFile(in, out string) bool {
+	stat := func(path string, stream any) (info fs.FileInfo) { // nil is the same as nothing
+		if path != standardStream && path != "" {
+			info, _ = os.Stat(path)
+		} else if f, is := stream.(*os.File); is {
+			info, _ = f.Stat()
 		}
 		return info
 	}
-	return os.SameFile(stat(a), stat(b))
+	read := stat(in, e.deps.Stdin)
+	return in != "" && read != nil && read.Mode().IsRegular() && os.SameFile(read, stat(out, e.deps.Stdout))
 }
 
 // spareInput refuses an output that is the input, for results from which whoever has them cannot make the input again.
-func spareInput(in, out, result, ending string) error {
-	if in == standardStream || out == "" || out == standardStream || !sameFile(in, out) {
+func (e *Env) spareInput(in, out, result, ending string) error {
+	switch {
+	case !e.oneFile(in, out):
 		return nil
+	case out == "" || out == standardStream:
+		return badArgument("the "+result+" would be added to the file that it is made of", "--out FILE"+ending)
 	}
 	return badArgument("the "+result+" would replace the file that it is made of", "--out "+out+ending)
 }
