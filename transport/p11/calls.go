@@ -81,6 +81,7 @@ type application struct {
 	lastSession uint64
 	objects     []*object           // the handle is the index plus one; none is given twice
 	handles     map[identity]uint64 // of those objects
+	unapproved  unapproved
 }
 
 // session has at most one search and one signature under way.

@@ -6,6 +6,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -141,6 +144,14 @@ func (a *application) finish(ctx context.Context, s *session, last []byte, room 
 	return nil
 }
 
+// unapproved is a program's last signature, if that was rejected or waited for in vain. After a C_Sign that fails, pkcs11-tool asks for the same in parts.
+// That second try opens no request after a rejection, and does not wait again.
+type unapproved struct {
+	request *vaultpb.SignRequest
+	err     error
+	at      time.Time
+}
+
 // ask has the cluster sign.
 func (a *application) ask(ctx context.Context, op *signing, o order) ([]byte, error) {
 	cfg := a.token.cfg
@@ -150,9 +161,20 @@ func (a *application) ask(ctx context.Context, op *signing, o order) ([]byte, er
 		return nil, ckrFunctionRejected.because("this is a dry run, so nothing is signed")
 	}
 	request := &vaultpb.SignRequest{Name: op.key.name, Version: op.key.number, Scheme: o.scheme, Data: o.digest, Prehashed: true}
-	reply, err := cfg.Client.SignApproved(ctx, request, cfg.ApprovalWait, func(id string, why error) {
-		a.log.Warn("a signature needs approval", "key", op.key.label, "request", id, "digest", digest, "wait", cfg.ApprovalWait, "err", why)
+	last, wait := a.unapproved, cfg.ApprovalWait
+	a.unapproved = unapproved{}
+	again := proto.Equal(last.request, request) && time.Since(last.at) < time.Minute
+	if again && kind.Of(last.err) == kind.Conflict {
+		return nil, last.err
+	} else if again {
+		wait = 0
+	}
+	reply, err := cfg.Client.SignApproved(ctx, request, wait, func(id string, why error) {
+		a.log.Warn("a signature needs approval", "key", op.key.label, "request", id, "digest", digest, "wait", wait, "err", why)
 	})
+	if k := kind.Of(err); !again && (k == kind.NeedsApproval || k == kind.Conflict) {
+		a.unapproved = unapproved{request, err, time.Now()}
+	}
 	if kind.Of(err) == kind.NeedsApproval {
 		return nil, fmt.Errorf("%w; --wait-for-approval says how long the token waits", err)
 	} else if kind.Of(err) == kind.Denied {

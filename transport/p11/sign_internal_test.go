@@ -286,6 +286,7 @@ func TestASignatureWaitsForItsApproval(t *testing.T) {
 	decide(t, olga, requested(t, w, 2), false)
 	p.receive(ckrFunctionRejected)
 	w.says("is rejected: a test")
+	p.sign(ckrFunctionRejected, ecdsaSHA256, key, message) // pkcs11-tool tries again in parts, and must not open another request
 
 	begin()
 	requested(t, w, 3)
