@@ -18,6 +18,13 @@ import (
 // maxSilence is how long a watch hears nothing before it goes to another node: the server says at least every five seconds how far it is.
 const maxSilence = 15 * time.Second
 
+// lateWord is the silence after which a watch that ends does not count as watching: its node may hang, and events be missing.
+const lateWord = 7 * time.Second
+
+func silence(d time.Duration) error {
+	return kind.New(kind.Unavailable, fmt.Sprintf("no word within %v", d), nil)
+}
+
 // Watch yields the events of the lifecycle log as they are applied, from where query says, in order, none twice and none left out, across
 // ends of streams and losses of nodes. A reply without events tells only how far it is: its next_leaf, given as from_leaf to another Watch,
 // goes on there. It ends with the first error that another node or another try cannot mend, or when no node has answered for Config.Timeout,
@@ -64,6 +71,9 @@ func (w *watch) run(ctx context.Context) error {
 			case ended(ctx) == nil:
 				watching = false
 			}
+			if quiet := time.Since(w.heard); watching && quiet > lateWord {
+				watching, err = false, silence(quiet.Round(time.Second))
+			}
 			seen.add(ctx, e.address, cmp.Or(err, errStreamEnded))
 			if ended(ctx) != nil {
 				break
@@ -87,7 +97,7 @@ var errStreamEnded = kind.New(kind.Unavailable, "the node ended the stream", nil
 func (w *watch) stream(ctx context.Context, e *endpoint) error {
 	ctx, cancel := context.WithCancelCause(w.client.demanding(ctx, vaultpb.Log_Watch_FullMethodName))
 	defer cancel(nil)
-	silent := kind.New(kind.Unavailable, fmt.Sprintf("no word within %v", maxSilence), nil)
+	silent := silence(maxSilence)
 	watchdog := time.AfterFunc(maxSilence, func() { cancel(silent) })
 	defer watchdog.Stop()
 	s, err := vaultpb.NewLogClient(e.conn).Watch(ctx, w.query)
@@ -97,7 +107,6 @@ func (w *watch) stream(ctx context.Context, e *endpoint) error {
 			break
 		}
 		watchdog.Reset(maxSilence)
-		w.heard = time.Now()
 		w.client.saw(reply, nil)
 		if !w.yield(reply, nil) {
 			w.stopped = true
@@ -105,6 +114,7 @@ func (w *watch) stream(ctx context.Context, e *endpoint) error {
 		}
 		w.query.FromLeaf, w.query.AfterIndex, w.query.FromNow = reply.GetNextLeaf(), 0, false
 		watchdog.Reset(maxSilence) // how long the caller took is not the node's silence
+		w.heard = time.Now()
 	}
 	if errors.Is(err, io.EOF) {
 		return nil

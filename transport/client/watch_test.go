@@ -146,3 +146,17 @@ func TestWatchAtItsDeadline(t *testing.T) {
 		t.Errorf("a node that ends every stream without a word: %v", err)
 	}
 }
+
+// TestAWatchWhoseNodeHangs has not seen all that happened before its deadline.
+func TestAWatchWhoseNodeHangs(t *testing.T) {
+	t.Parallel() // it waits
+	home := found(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
+	defer cancel()
+	var err error
+	for _, err = range connect(home, nil, (&watched{some: logSize + 1}).serve(t, home)).Watch(ctx, &vaultpb.WatchRequest{}) {
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("it ends as if it had been watching: %v", err)
+	}
+}

@@ -288,7 +288,9 @@ func watchCommand(e *Env) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
 		Use: "watch", Short: "Print the events of the log as they happen", Args: cobra.NoArgs,
-		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice. If no node answers when --timeout ends, the exit code is 6.
+		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice.
+
+It ends with exit code 6 when no node has answered for 30 seconds, or none does when --timeout ends. A node that hangs is noticed after some seconds, so the events of the last 7 before --timeout may be left for the next watch.
 
 With -o json each event is one line. To go on after an interruption, give --from-leaf the leaf of the last event plus 1. Administrators and auditors see all events, users those of the keys that they may use.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
@@ -322,11 +324,18 @@ func watch(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchRequest
 	if !t.wide { // events come one by one, and the columns are to stay where they are
 		copy(t.widths, []int{len("59s ago"), 8, len("key.deactivate"), 27})
 	}
-	n := 0
+	var n int
+	var last *vaultpb.WatchReply
 	for reply, err := range c.Watch(cmd.Context(), q) {
-		if err != nil {
-			return watchEnded(err)
+		switch {
+		case errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded): // Ctrl-C or --timeout: it did what it was to do
+			return nil
+		case err != nil && last != nil:
+			return fmt.Errorf("%w; to miss nothing, go on with --from-leaf %d", err, last.GetNextLeaf())
+		case err != nil:
+			return err
 		}
+		last = reply
 		sayFloor(e, reply.GetArchived())
 		for _, item := range reply.GetItems() {
 			if err := printEvent(e, t, item); err != nil {
@@ -338,14 +347,6 @@ func watch(e *Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchRequest
 		}
 	}
 	return nil
-}
-
-// watchEnded: a watch that Ctrl-C or --timeout ends did what it was to do.
-func watchEnded(err error) error {
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return nil
-	}
-	return err
 }
 
 func printEvent(e *Env, t *table, item *vaultpb.Event) error {
