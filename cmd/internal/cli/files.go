@@ -122,7 +122,7 @@ func cipherCommand[R proto.Message](e *Env, use, short, field string, key *clien
 			return err
 		}
 		defer src.close()
-		if out == standardStream && e.oneFile(in, out) {
+		if out == standardStream && oneFile(e, in, out) {
 			return badArgument("the output goes to the file that is read, and would be read again without end", "--out FILE")
 		}
 		if out == standardStream && isTerminal(e.deps.Stdout) {

@@ -147,7 +147,7 @@ func wrapForImport(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "wrap-for-import", Short: "Wrap key material to an import key, here and offline", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := e.spareInput(in, out, "wrapped key", ".wrapped"); err != nil {
+			if err := spareInput(e, in, out, "wrapped key", ".wrapped"); err != nil {
 				return err
 			}
 			file, err := e.readInput(to, maxMaterial, "the file of conclave key import-key create --out")

@@ -59,7 +59,7 @@ func pgpSign(e *Env) *cobra.Command {
 	var seconds uint32
 	c := pgpSigning(e, "sign", "Make a detached signature of a file, or sign a text in clear", func(cmd *cobra.Command, k pgp.Key) ([]byte, error) {
 		out, _ := cmd.Flags().GetString("out")
-		if err := e.spareInput(in, out, "signature", ".asc"); err != nil {
+		if err := spareInput(e, in, out, "signature", ".asc"); err != nil {
 			return nil, err
 		}
 		at := time.Unix(int64(seconds), 0)

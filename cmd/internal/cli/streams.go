@@ -115,7 +115,7 @@ func sameFile(a, b string) bool {
 }
 
 // oneFile reports whether a result goes to the file that is read. Each is a path or a standard stream, which the shell may have led to a file.
-func (e *Env) oneFile(in, out string) bool {
+func oneFile(e *Env, in, out string) bool {
 	stat := func(path string, stream any) (info fs.FileInfo) { // nil is the same as nothing
 		if path != standardStream && path != "" {
 			info, _ = os.Stat(path)
@@ -129,9 +129,9 @@ func (e *Env) oneFile(in, out string) bool {
 }
 
 // spareInput refuses an output that is the input, for results from which whoever has them cannot make the input again.
-func (e *Env) spareInput(in, out, result, ending string) error {
+func spareInput(e *Env, in, out, result, ending string) error {
 	switch {
-	case !e.oneFile(in, out):
+	case !oneFile(e, in, out):
 		return nil
 	case out == "" || out == standardStream:
 		return badArgument("the "+result+" would be added to the file that it is made of", "--out FILE"+ending)

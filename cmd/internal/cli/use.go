@@ -76,7 +76,7 @@ func signCommand(e *Env) *cobra.Command {
 	var what signed
 	var out string
 	c := keyArg(e, "sign", "Sign a message, a file of any size, or a digest", func(cmd *cobra.Command, c *client.Client, name string) error {
-		if err := e.spareInput(what.in, out, "signature", ".sig"); err != nil {
+		if err := spareInput(e, what.in, out, "signature", ".sig"); err != nil {
 			return err
 		}
 		src, done, err := what.open(e)
@@ -175,7 +175,7 @@ func macCommand(e *Env) *cobra.Command {
 	var in, out string
 	var version uint32
 	c := keyArg(e, "mac", "Make a message authentication code (MAC)", func(cmd *cobra.Command, c *client.Client, name string) error {
-		if err := e.spareInput(in, out, "MAC", ".mac"); err != nil {
+		if err := spareInput(e, in, out, "MAC", ".mac"); err != nil {
 			return err
 		}
 		data, err := e.readInput(in, maxMessage, insteadMAC)
@@ -309,7 +309,7 @@ func agreeCommand(e *Env) *cobra.Command {
 	var peer, out string
 	req := &vaultpb.AgreeRequest{}
 	c := keyArg(e, "agree", "Agree on a shared secret with a peer's public key (ECDH)", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
-		if err := e.spareInput(peer, out, "secret", ".secret"); err != nil {
+		if err := spareInput(e, peer, out, "secret", ".secret"); err != nil {
 			return err
 		}
 		if req.Peer, err = readPublicKey(e, peer, "the peer's"); err != nil {
@@ -419,7 +419,7 @@ func decapsulateCommand(e *Env) *cobra.Command {
 	var in, out string
 	req := &vaultpb.DecapsulateRequest{}
 	c := keyArg(e, "decapsulate", "Get the shared key out of what encapsulate made (KEM)", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
-		if err := e.spareInput(in, out, "shared key", ".key"); err != nil {
+		if err := spareInput(e, in, out, "shared key", ".key"); err != nil {
 			return err
 		}
 		if req.Ciphertext, err = e.readInput(in, maxEncapsulated, ""); err != nil {
