@@ -75,8 +75,8 @@ var allowed = map[string]map[string]string{
 		"vault/usage": "a leaf: where uses are recorded before their results leave",
 	},
 	"vault/control": {
-		"cluster/space": "a leaf: how the nodes' disks are",
-		"fsm":           "commands and states", "hsm": "errors that cross from node to node", "cluster/lease": "a leaf: the lease that a state's word rests on",
+		"fsm/warrant": "a leaf: request ids", "cluster/space": "a leaf: how the nodes' disks are",
+		"fsm": "commands and states", "hsm": "errors that cross from node to node", "cluster/lease": "a leaf: the lease that a state's word rests on",
 		"vault/guard": "errors that cross from node to node", "vault/policy": "who may", "vault/replica": "the applied state", "vault/usage": "a leaf: its errors cross from node to node",
 	},
 	"vault/seal": {
@@ -102,6 +102,7 @@ var allowed = map[string]map[string]string{
 		"vault/guard": "errors, and which keys are fenced", "vault/journal": "stored events", "vault/proof": "checkpoints and proofs", "vault/policy": "who may see what", "vault/replica": "the applied state",
 	},
 	"vault": {
+		"fsm/warrant":   "a leaf: request ids",
 		"vault/alert":   "passes them on to status",
 		"vault/minutes": "of ceremonies", "vault/backup": "the file that it writes", "vault/record": "the lifecycle log", "vault/seal": "the master and its ceremonies", "vault/members": "nodes and certificates", "vault/control": "the log and the other nodes", "fsm": "commands and snapshots", "hsm": "the token", "cluster/lease": "a leaf: the lease that its parts rest on",
 		"cluster/space": "a leaf: how this node's disk is",
@@ -121,8 +122,8 @@ var allowed = map[string]map[string]string{
 	"transport/kind":    {},
 	"transport/rosters": {"transport/vaultpb": "the message", "fsm": "the roster"},
 	"transport/advice":  {"transport/vaultpb": "the replies that it explains", "transport/kind": "the table of errors", "fsm": "names of states and steps", "hsm": "what an algorithm is for", "vault/quote": "a leaf: texts of other nodes"},
-	"transport/rest":    {"transport/vaultpb": "the calls that it makes of requests", "transport/kind": "the table of errors"},
-	"transport/transit": {"transport/vaultpb": "the calls that it makes of requests", "transport/kind": "the table of errors"},
+	"transport/rest":    {"fsm/warrant": "a leaf: request ids", "transport/vaultpb": "the calls that it makes of requests", "transport/kind": "the table of errors"},
+	"transport/transit": {"fsm/warrant": "a leaf: request ids", "transport/vaultpb": "the calls that it makes of requests", "transport/kind": "the table of errors"},
 	"transport/publish": {"transport/vaultpb": "the call that it makes of requests", "transport/kind": "the table of errors", "transport/rest": "its form of errors"},
 	"transport/console": {
 		"transport/vaultpb": "the calls that it makes of pages", "transport/kind": "the table of errors", "transport/advice": "what replies mean", "transport/rosters": "whose words it shows",

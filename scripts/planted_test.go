@@ -31,3 +31,11 @@ func TestPlantedFaultsAreWhereTheyWere(t *testing.T) {
 		}
 	}
 }
+
+// TestRequestIDsComeFromOnePlace: uuid.NewV7 never goes back, so after a clock that was ahead the cluster would refuse its ids for as long.
+func TestRequestIDsComeFromOnePlace(t *testing.T) {
+	out, err := exec.Command("git", "-C", "..", "grep", "-l", `uuid\.NewV7(`, "--", "*.go", ":!*_test.go").Output()
+	if err != nil || string(out) != "vault/keys.go\n" { // ids of keys, whose time nobody checks
+		t.Errorf("use warrant.NewRequestID in:\n%s%v", out, err)
+	}
+}

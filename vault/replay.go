@@ -11,9 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/access"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -159,7 +158,7 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 
 // try returns the state that a change would lead to. The caller need not have the right to make it.
 func try(ctx context.Context, plane *control.Plane, s *fsm.State, c policy.Principal, cmd fsm.Command) (*fsm.State, fsm.Needs, error) {
-	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: fsm.RequestID(uuid.Must(uuid.NewV7()).String()), Time: plane.Clock.Stamp(ctx)})
+	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: fsm.RequestID(warrant.NewRequestID(time.Now())), Time: plane.Clock.Stamp(ctx)})
 	return then, needs, control.Refusal(r)
 }
 

@@ -177,10 +177,7 @@ func pendingBarrier(t *testing.T, c *devCluster) {
 	n := c.follower(t)
 	who := c.admin.at(c.others(n)...)
 	n.pause(t)
-	id, err := client.NewRequestID()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := client.NewRequestID()
 	args := []string{"key", "suspend", "fault/pending", "--reason", "in a hurry", "--request-id", id}
 	o := who.refuses(t, 6, "waiting for "+n.id, append(args, "--timeout", "1s")...)
 	var index uint64

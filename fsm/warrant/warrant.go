@@ -1,7 +1,7 @@
 // Package warrant is what clients sign and every replica of the state machine verifies: the warrant for a certificate or an API token, the verdict on a request, a review.
 // So no node can make anybody an administrator, or approve anything, whatever it says about its callers.
 //
-// It is a leaf: state machine and client share it. What a signature allows is the state machine's affair.
+// It is a leaf: state machine and client share it, and with it the forms of tokens and request ids. What a signature allows is the state machine's affair.
 package warrant
 
 import (

@@ -8,11 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -141,4 +144,15 @@ func TestAClosedClientRefuses(t *testing.T) {
 	if _, err := c.Status(t.Context(), &vaultpb.StatusRequest{}); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("Status after Close: %v", err)
 	}
+}
+
+// TestRequestIDsFollowAClockThatIsSetBack: the cluster refuses ids of the future, so a clock that was ahead once must leave no trace.
+func TestRequestIDsFollowAClockThatIsSetBack(t *testing.T) {
+	client.NewRequestID()
+	synctest.Test(t, func(t *testing.T) { // in the year 2000
+		id := client.NewRequestID()
+		if got := fsm.RequestID(id).Second(); got != fsm.TimeOf(time.Now()) {
+			t.Errorf("at %v the id %s is of %v", time.Now(), id, got.Time())
+		}
+	})
 }

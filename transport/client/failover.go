@@ -38,12 +38,9 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timeout)
 		defer cancel()
 	}
-	request, id, err := withRequestID(args)
-	if err != nil {
-		return err
-	}
+	request, id := withRequestID(args)
 	demanding := c.demanding(ctx, method)
-	err = c.renewing(ctx, func(by *caller) error {
+	err := c.renewing(ctx, func(by *caller) error {
 		signed, err := by.warranted(request, id)
 		if err != nil {
 			return err

@@ -1,45 +1,37 @@
 package client
 
 import (
-	"fmt"
+	"time"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // requestIDField is the field that makes a message a write that can be repeated safely.
 const requestIDField protoreflect.Name = "request_id"
 
 // NewRequestID makes a request id: a UUIDv7, whose time lets the cluster refuse ids older than its horizon.
-func NewRequestID() (string, error) {
-	id, err := uuid.NewV7()
-	if err != nil {
-		return "", fmt.Errorf("making a request id: %w", err)
-	}
-	return id.String(), nil
-}
+func NewRequestID() string { return warrant.NewRequestID(time.Now()) }
 
 // withRequestID returns args, or a copy with a new id where the field is there and empty, and the id that is sent (empty for
 // reads).
-func withRequestID(args any) (any, string, error) {
+func withRequestID(args any) (any, string) {
 	message, ok := args.(proto.Message)
 	if !ok {
-		return args, "", nil
+		return args, ""
 	}
 	field := message.ProtoReflect().Descriptor().Fields().ByName(requestIDField)
 	if field == nil || field.Kind() != protoreflect.StringKind || field.IsList() {
-		return args, "", nil
+		return args, ""
 	}
 	if id := message.ProtoReflect().Get(field).String(); id != "" {
-		return args, id, nil
+		return args, id
 	}
-	id, err := NewRequestID()
-	if err != nil {
-		return nil, "", err
-	}
+	id := NewRequestID()
 	filled := message.ProtoReflect().New().Interface() // a clone of nil would be nil
 	proto.Merge(filled, message)
 	filled.ProtoReflect().Set(field, protoreflect.ValueOfString(id))
-	return filled, id, nil
+	return filled, id
 }

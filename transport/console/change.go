@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/google/uuid"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -213,4 +213,4 @@ func change(v *visit) error {
 	return v.redirect(to("key", "name", k.GetName()))
 }
 
-func newRequestID() string { return uuid.Must(uuid.NewV7()).String() }
+func newRequestID() string { return warrant.NewRequestID(time.Now()) }

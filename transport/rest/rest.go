@@ -11,8 +11,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/google/uuid"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -105,7 +106,7 @@ func named(next http.Handler) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		if r.Method != http.MethodGet {
 			if r.Header.Get(RequestID) == "" {
-				r.Header.Set(RequestID, uuid.Must(uuid.NewV7()).String())
+				r.Header.Set(RequestID, warrant.NewRequestID(time.Now()))
 			}
 			w.Header().Set(RequestID, r.Header.Get(RequestID))
 		}

@@ -8,11 +8,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -344,7 +345,7 @@ func noTokens(*request, context.Context) (any, error) {
 }
 
 // newID names a request, or a write.
-func newID() string { return uuid.Must(uuid.NewV7()).String() }
+func newID() string { return warrant.NewRequestID(time.Now()) }
 
 // is reports whether an error of a call has one of some kinds.
 func is(err error, kinds ...kind.Kind) bool {

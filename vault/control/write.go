@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -62,20 +61,12 @@ func (p *Plane) Order(ctx context.Context, c policy.Principal, id fsm.RequestID,
 
 // OrderOnce is Order for a command that this node gives for its caller. The request id is new, so no client can have an earlier answer again.
 func (p *Plane) OrderOnce(ctx context.Context, c policy.Principal, cmd fsm.Command) (fsm.Result, error) {
-	id, err := uuid.NewV7()
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return p.Order(ctx, c, fsm.RequestID(id.String()), cmd)
+	return p.Order(ctx, c, fsm.RequestID(warrant.NewRequestID(time.Now())), cmd)
 }
 
 // Report proposes a command of this node's own, as one request however often it must be sent.
 func (p *Plane) Report(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	id, err := uuid.NewV7()
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return p.submit(ctx, nil, fsm.Entry{Command: cmd, Actor: p.actor(), RequestID: fsm.RequestID(id.String())})
+	return p.submit(ctx, nil, fsm.Entry{Command: cmd, Actor: p.actor(), RequestID: fsm.RequestID(warrant.NewRequestID(time.Now()))})
 }
 
 func (p *Plane) actor() fsm.Actor {

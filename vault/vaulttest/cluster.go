@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault"
@@ -251,7 +249,7 @@ func (c *Cluster) stop() {
 }
 
 // Request makes a request id.
-func Request() fsm.RequestID { return fsm.RequestID(uuid.Must(uuid.NewV7()).String()) }
+func Request() fsm.RequestID { return fsm.RequestID(warrant.NewRequestID(time.Now())) }
 
 // NewKey makes a client's key.
 func NewKey(t testing.TB) *ecdsa.PrivateKey {

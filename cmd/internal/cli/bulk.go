@@ -375,10 +375,8 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 	// The earlier request may still be on its way, so its id is used again. Once that has expired it can do nothing, and another look at the key decides.
 	id := request
 	if id == "" {
-		if id, err = client.NewRequestID(); err == nil {
-			err = j.note(keyResult{Name: chosen.Name, Result: resultOpen, RequestID: id})
-		}
-		if err != nil {
+		id = client.NewRequestID()
+		if err := j.note(keyResult{Name: chosen.Name, Result: resultOpen, RequestID: id}); err != nil {
 			return "", "", err
 		}
 	}

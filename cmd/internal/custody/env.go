@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -268,7 +268,7 @@ func persist[Q, R any](ctx context.Context, t talk, call func(context.Context, Q
 	}
 }
 
-func newRequestID() string { return uuid.Must(uuid.NewV7()).String() }
+func newRequestID() string { return warrant.NewRequestID(time.Now()) }
 
 // Errors of a custodian's part in a ceremony. Errors of the cluster come through as they are.
 var (
