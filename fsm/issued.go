@@ -365,6 +365,17 @@ func (is Issuers) CompromisedAbove(c Chain) *Issued {
 	return nil
 }
 
+// StillCertified finds the certificates by which authorities of the cluster still say that some public keys are those of authorities. It looks through all that was issued.
+func (is Issuers) StillCertified(keys []Fingerprint) (good []*Issued) {
+	is.state.issued.Scan(func(_ string, c *Issued) bool {
+		if c.Template == "" && slices.Contains(keys, c.Subject) && !c.Revoked() && c.NotAfter.After(is.state.now) && is.Banned(c, "") == nil {
+			good = append(good, c)
+		}
+		return true
+	})
+	return good
+}
+
 // CountDistrusted counts the authorities with an active key in whose chain a certificate is revoked, or a key compromised.
 func (is Issuers) CountDistrusted() (n int) {
 	for _, i := range is.All() {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/pem"
@@ -292,56 +293,57 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	return done, err
 }
 
-// Warning is that of the version which issues now. If it has none, it is that of a stolen version which verifiers still trust.
-func (i Issuer) Warning() string {
-	signing, _ := fsm.IssuersOf(i.State).Signing(i.Key)
-	warning := i.WarningOf(signing)
+// Warnings says for each of Chains the gravest thing that is against it; empty if nothing is. Urgent has those of the version that issues now,
+// and of stolen versions that verifiers still trust.
+func (i Issuer) Warnings() (all []string, urgent string) {
+	issuers := fsm.IssuersOf(i.State)
+	stolen := map[fsm.Version]fsm.Fingerprint{}
+	for _, v := range i.Record.Versions {
+		if !v.CompromisedAt.IsZero() && len(i.Chains) > 0 {
+			stolen[v.Version] = sha256.Sum256(v.PublicKey)
+		}
+	}
+	var good []*fsm.Issued
+	if len(stolen) > 0 {
+		good = issuers.StillCertified(slices.Collect(maps.Values(stolen)))
+	}
+	signing, _ := issuers.Signing(i.Key)
+	var urgents []string
 	for _, c := range i.Chains {
-		if warning == "" && i.stolenAndGood(c) != nil {
-			warning = i.WarningOf(c)
+		why, unrevoked := i.flaw(c), false
+		for _, one := range good {
+			if one.Subject == stolen[c.Version] && one.Key != i.Key { // a root is not ended by revoking it
+				why += fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", one.Key, one.Serial)
+				unrevoked = true
+			}
+		}
+		if why != "" {
+			why = fmt.Sprintf("version %d of %s %s", c.Version, i.Key, why)
+		}
+		if all = append(all, why); unrevoked || why != "" && c.Version == signing.Version {
+			urgents = append(urgents, why)
 		}
 	}
-	return warning
+	return all, strings.Join(urgents, "; ")
 }
 
-// WarningOf says the gravest thing that is against a version of an authority, or against its chain; empty if nothing is.
-func (i Issuer) WarningOf(c fsm.Chain) string {
+func (i Issuer) flaw(c fsm.Chain) string {
+	issuers := fsm.IssuersOf(i.State)
 	v, has := i.Record.Version(c.Version)
-	if !has || len(c.Certificates) == 0 {
-		return ""
-	}
-	issuers := fsm.IssuersOf(i.State)
-	stolen, revoked, compromised := i.stolenAndGood(c), issuers.RevokedAbove(c), issuers.CompromisedAbove(c)
-	var why string
-	switch {
-	case stolen != nil:
-		why = fmt.Sprintf("is compromised, and %s has not revoked its certificate: conclave ca revoke %[1]s %s --cause ca-compromise", stolen.Key, stolen.Serial)
+	switch revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c); {
+	case !has:
 	case !v.CompromisedAt.IsZero():
-		why = "is compromised"
+		return "is compromised"
 	case revoked != nil:
-		why = fmt.Sprintf("is revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
+		why := fmt.Sprintf("is revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
 		if !bytes.Equal(revoked.Certificate, c.Certificates[0]) {
-			why = fmt.Sprintf("stands below certificate %s, which %s", revoked.Serial, why)
+			return fmt.Sprintf("stands below certificate %s, which %s", revoked.Serial, why)
 		}
+		return why
 	case compromised != nil:
-		why = fmt.Sprintf("stands below version %d of %s, which is compromised", compromised.Version, compromised.Key)
+		return fmt.Sprintf("stands below version %d of %s, which is compromised", compromised.Version, compromised.Key)
 	case v.State != fsm.StateActive:
-		why = fmt.Sprintf("is %s, and signs no revocations", v.State)
-	default:
-		return ""
+		return fmt.Sprintf("is %s, and signs no revocations", v.State)
 	}
-	return fmt.Sprintf("version %d of %s %s", c.Version, i.Key, why)
-}
-
-// stolenAndGood is the certificate of a compromised version, if another authority of this cluster has issued it and still says that it is good.
-func (i Issuer) stolenAndGood(c fsm.Chain) *fsm.Issued {
-	issuers := fsm.IssuersOf(i.State)
-	if v, _ := i.Record.Version(c.Version); v.CompromisedAt.IsZero() || len(c.Above) == 0 || issuers.RevokedAbove(c) != nil || c.NotAfter < i.State.Time() {
-		return nil
-	}
-	key, serial, _ := strings.Cut(c.Above[0], ":")
-	if own := issuers.Issued(fsm.KeyName(key), serial); own != nil && own.Key != i.Key && bytes.Equal(own.Certificate, c.Certificates[0]) {
-		return own
-	}
-	return nil
+	return ""
 }

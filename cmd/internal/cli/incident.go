@@ -173,6 +173,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
 		}
 	}
+	in.yours("check", "conclave ca show "+name) // a version may have had other certificates before
 	in.yours("certify", "conclave ca create "+name+parent+" --subject CN=NAME")
 }
 
