@@ -68,6 +68,7 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	next(query, p.token)
 	var last object
 	var list jsonList
+	var asYAML []byte
 	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
 		if err != nil {
 			return err
@@ -80,6 +81,10 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 			err = e.write(t.add(objects(page)))
 		case e.flags.output == formatJSON && e.flags.field == "":
 			err = list.add(e, page)
+		case e.flags.field == "" && len(page) > 0: // as text it takes a fiftieth of the memory
+			var text []byte
+			text, err = encodeYAML(object{{"items", page}})
+			asYAML = append(asYAML, bytes.TrimPrefix(text, []byte("items:\n"))...)
 		default:
 			items = append(items, page...)
 		}
@@ -98,6 +103,13 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	}
 	if list.begun {
 		return list.end(e, last.without("items", "index"))
+	}
+	if asYAML != nil {
+		rest, err := encodeYAML(last.without("items", "index")) // a list has at least next_page_token
+		if err != nil {
+			return err
+		}
+		return e.write("items:\n" + string(asYAML) + string(rest))
 	}
 	if e.structured() {
 		return e.Print(append(object{{"items", items}}, last.without("items", "index")...))
