@@ -111,6 +111,9 @@ func (c StartLockdown) apply(x *execution) error {
 	if c.Selector != (Selector{Class: c.Class}) && c.Selector != (Selector{Label: c.Label}) && c.Selector != (Selector{Owner: c.Owner}) || c.Selector == (Selector{}) {
 		return invalid("a lockdown names one class, label or owner")
 	}
+	if c.Label.Name == UsersLabel && strings.Contains(c.Label.Value, ",") && !x.alone { // it would choose only the keys with the list in this order
+		return invalid("a lockdown names one user of the label %s: start one for each", UsersLabel)
+	}
 	if strings.TrimSpace(c.Reason) == "" {
 		return invalid("a lockdown needs a reason (--reason): it is evidence for auditors")
 	}

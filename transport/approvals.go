@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/access"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -104,6 +105,9 @@ func selectorFromPB(r *vaultpb.LockdownRequest) fsm.Selector {
 
 // StartLockdown implements vaultpb.ApprovalsServer.
 func (s approvalsServer) StartLockdown(ctx context.Context, r *vaultpb.LockdownRequest) (*vaultpb.OrderReply, error) {
+	if r.GetLabel() != "" && !strings.Contains(r.GetLabel(), "=") { // in a list that means any value
+		return nil, kind.New(kind.InvalidArgument, "a lockdown names a label as name=value: start one for each value", nil)
+	}
 	return s.order(ctx, r, fsm.StartLockdown{Selector: selectorFromPB(r), Reason: r.GetReason()})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/foreign"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -248,6 +249,13 @@ func (n census) gone(who fsm.Who) string {
 		if _, denied := a.Denies("", strings.TrimPrefix(string(who), a.Name+"/")); denied {
 			return string(who) + " is denied"
 		}
+		if name := strings.Replace(string(who), a.Name+"/", "", 1); a.Provider == nil {
+			if err := foreign.CanName(*a, name); err != nil && who.IsGroup() {
+				return "the rule of " + a.Name + " makes no group " + name[1:]
+			} else if err != nil {
+				return err.Error()
+			}
+		}
 	case who.IsGroup():
 		if g := n.state.Access().Group(string(who[1:])); g == nil || !slices.ContainsFunc(g.Members, func(m fsm.Member) bool { return n.gone(m.Who) == "" }) {
 			return "nobody in " + string(who) + " has a valid credential"
@@ -272,7 +280,21 @@ func (n census) listed(g *fsm.Grant) Listed {
 	case byClass && n.state.Classes().Count(class) == 0, !byClass && !n.hasKey(fsm.KeyName(g.Scope)):
 		return Listed{g, "there is no key in " + string(g.Scope)}
 	}
-	return Listed{Grant: g}
+	return Listed{g, n.lacksTemplate(g)}
+}
+
+// lacksTemplate says that a grant is for a template that no authority in its scope has; empty if one has, or it names none.
+func (n census) lacksTemplate(g *fsm.Grant) string {
+	at := slices.IndexFunc(g.Context, func(l fsm.Label) bool { return l.Name == fsm.TemplateContext })
+	if at < 0 || !g.Names(fsm.OpIssue.Deed()) || g.Names(fsm.OpEncrypt.Deed()) || g.Names(fsm.OpDecrypt.Deed()) { // a cipher's context may have that name too
+		return ""
+	}
+	for _, one := range fsm.IssuersOf(n.state).All() {
+		if _, has := one.Template(g.Context[at].Value); has && (g.Scope.Contains(fsm.Scope(one.Key)) || g.Scope == fsm.ScopeOfClass(n.state.KeyRecord(one.Key).Class)) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("no authority in %s has a template %q", g.Scope, g.Context[at].Value)
 }
 
 func (n census) hasKey(path fsm.KeyName) bool {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/big"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -50,6 +51,10 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	}
 	if n, decimal := new(big.Int).SetString(order.Serial, 10); decimal {
 		return fmt.Errorf("serial %s has digits only, and some programs write decimal numbers: if it is hex write 0x%s, if it is decimal write 0x%x", order.Serial, order.Serial, n)
+	}
+	known := s.Access().Identity(fsm.Who(order.Authority+"/"+order.Identity).Actor(s.ClusterID())) != nil // a provider may call somebody @kim
+	if group, is := strings.CutPrefix(order.Identity, "@"); is && !known {
+		return fmt.Errorf("%.80s is a group, and this denies one identity; forbid the group its actions: conclave deny @%.80s/%.80s ACTIONS PATH", order.Identity, order.Authority, strings.TrimPrefix(group, order.Authority+"/"))
 	}
 	if a := s.Foreign().Authority(order.Authority); a != nil && order.Identity != "" {
 		return foreign.CanName(*a, order.Identity)

@@ -34,9 +34,12 @@ func grantCommand(e *Env, deny bool) *cobra.Command {
 			if g.Context, err = splitPairs("context", pairs); err != nil {
 				return err
 			}
-			for _, name := range []string{"from", "hours"} { // as by a variable that is not set
-				if f := cmd.Flags().Lookup(name); f.Changed && strings.Trim(f.Value.String(), "[]") == "" {
-					return badArgument("--"+name+" is empty; leave the flag out if you mean no condition", "")
+			if cmd.Flags().Changed("from") && len(g.GetFrom()) == 0 { // as by a variable that is not set
+				return badArgument("--from is empty; leave the flag out if you mean no condition", "")
+			}
+			for _, pair := range g.GetContext() {
+				if pair.GetValue() == "" || strings.ContainsAny(pair.GetName()+pair.GetValue(), `*,=!"' `) { // it looks like a pattern or a list
+					e.say("warning: a context is compared letter by letter: this counts only where %q is %q", pair.GetName(), pair.GetValue())
 				}
 			}
 			g.Who, g.Actions, g.Path, req.Add = args[0], strings.Split(args[1], ","), args[2], []*vaultpb.Grant{g}

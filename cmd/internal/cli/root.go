@@ -148,7 +148,7 @@ func (e *Env) frame(c *cobra.Command) {
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		e.started, e.args = true, args
-		if err := cmp.Or(checkEmptyFiles(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
+		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}
 		cancel, err := e.bound(cmd)
@@ -160,15 +160,22 @@ func (e *Env) frame(c *cobra.Command) {
 	}
 }
 
-// checkEmptyFiles refuses a flag that names no file, as after a variable that is not set. To ignore it would skip a check, or do something else.
-func checkEmptyFiles(cmd *cobra.Command) (err error) {
+// mayBeEmpty are the flags whose empty value means something: no text, no condition, the beginning.
+var mayBeEmpty = []string{"description", "purpose", "reason", "prefix", "page-token"}
+
+// checkEmpty refuses a flag with an empty value. It comes from a variable that is not set, and would be taken for a flag that was left out.
+func checkEmpty(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		switch takes, _ := pflag.UnquoteUsage(f); {
-		case f.Value.String() != "":
+		empty := f.Value.Type() == "string" && f.Value.String() == ""
+		if one, is := f.Value.(*single); is {
+			empty = one.given != nil && *one.given == ""
+		}
+		switch {
+		case !empty || slices.Contains(mayBeEmpty, f.Name):
 		case f.Name == "token-file" || f.Name == "cert":
 			err = badArgument("--"+f.Name+" is empty, and you would act as whoever the environment names", "")
-		case takes == "file":
-			err = badArgument("--"+f.Name+" is empty; name a file, or leave the flag out", "")
+		default:
+			err = badArgument("--"+f.Name+" is empty; is a variable not set?", "")
 		}
 	})
 	return err
