@@ -372,6 +372,7 @@ func (d directory) has(name string) bool {
 }
 
 // keep removes the oldest backups of this node with what lies beside them, and drafts that a crash left.
+// Names of the future stay and do not count: either their clock was ahead, or this one is behind.
 func (d directory) keep(n int, newest string) error {
 	prefix := newest[:len(newest)-len(stampLayout+backupSuffix)]
 	entries, err := os.ReadDir(string(d))
@@ -381,7 +382,7 @@ func (d directory) keep(n int, newest string) error {
 	var stamps, drafts []string
 	for _, e := range entries {
 		stamp, ours := strings.CutPrefix(e.Name(), prefix)
-		if _, err := time.Parse(stampLayout+backupSuffix, stamp); ours && err == nil && e.Name() != newest {
+		if _, err := time.Parse(stampLayout+backupSuffix, stamp); ours && err == nil && e.Name() < newest {
 			stamps = append(stamps, strings.TrimSuffix(e.Name(), backupSuffix))
 		}
 		if strings.HasPrefix(e.Name(), "."+prefix) {

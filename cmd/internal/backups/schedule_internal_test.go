@@ -146,12 +146,12 @@ func TestOthersBackupsStay(t *testing.T) {
 		}
 	}
 	r.after(0)
-	r.wantFiles(dir, theirs, lost, "20300131T120000Z.backup")
+	r.wantFiles(dir, theirs, lost, "20300131T120000Z.backup", "20991231T000000Z.backup")
 	if err := os.Remove(filepath.Join(dir, r.last.Name)); err != nil {
 		t.Fatal(err)
 	}
 	r.after(time.Minute)
-	r.wantFiles(dir, theirs, lost, "20300131T120100Z.backup")
+	r.wantFiles(dir, theirs, lost, "20300131T120100Z.backup", "20991231T000000Z.backup")
 }
 
 // TestScheduleTriesAgain: what is wrong is shown until a backup succeeds.
@@ -333,5 +333,25 @@ func TestNothingElseIsWrittenTo(t *testing.T) {
 	}
 	if r.Status().Error == "" {
 		t.Error("the status does not say that a draft cannot be written")
+	}
+}
+
+// TestBackupsOfTheFuturePushNoneOut: their names come from a clock that was ahead, or this one is behind. Nobody knows which, so they stay, and do not count.
+func TestBackupsOfTheFuturePushNoneOut(t *testing.T) {
+	dir, now := t.TempDir(), time.Date(2026, 1, 10, 0, 0, 0, 0, time.UTC)
+	name := func(day int) string { return "n1-" + now.AddDate(0, 0, day).Format(stampLayout) + backupSuffix }
+	days := []int{-3, -2, -1, 0, 1, 2}
+	for _, day := range days {
+		if err := os.WriteFile(filepath.Join(dir, name(day)), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := directory(dir).keep(3, name(0)); err != nil {
+		t.Fatal(err)
+	}
+	for _, day := range days {
+		if _, err := os.Stat(filepath.Join(dir, name(day))); (err == nil) != (day > -3) {
+			t.Errorf("the backup of day %d: %v", day, err)
+		}
 	}
 }
