@@ -234,8 +234,24 @@ func renewTokenOnce(ctx context.Context, e *Env, c *client.Client) {
 // Pauses of --watch: it asks at least so often whether the certificate was revoked, and tries again after a failure.
 const (
 	watchPause           = time.Hour
+	clockLook            = 10 * time.Second // so often it sees whether the clock was set, or the machine has slept
 	firstRetry, maxRetry = time.Second, 5 * time.Minute
 )
+
+// pauseUnless waits for a time, or until something is due; false if ctx ends first.
+func pauseUnless(ctx context.Context, pause time.Duration, due func() bool) bool {
+	for ; pause > 0; pause -= clockLook {
+		select {
+		case <-time.After(min(pause, clockLook)):
+		case <-ctx.Done():
+			return false
+		}
+		if due() {
+			break
+		}
+	}
+	return true
+}
 
 var errRevoked = kind.New(kind.KeyState, "the certificate is revoked, and is not renewed by itself", map[string]string{kind.MetaTry: "find out why; then remove the key and the certificate, and give the command again"})
 
@@ -255,9 +271,7 @@ func (h *holding) keep(ctx context.Context, e *Env, c *client.Client) error {
 		} else if retry = firstRetry; o.get("renewed") == true {
 			e.say("%s.crt has serial %v; it is renewed at %s", h.prefix, o.get("serial"), date(due))
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !pauseUnless(ctx, pause, func() bool { return err == nil && time.Now().After(due) }) {
 			return nil
 		}
 	}

@@ -290,7 +290,7 @@ func watchCommand(e *Env) *cobra.Command {
 		Use: "watch", Short: "Print the events of the log as they happen", Args: cobra.NoArgs,
 		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice.
 
-It ends with exit code 6 when no node has answered for 30 seconds, or none does when --timeout ends. A node that hangs is noticed after some seconds, so the events of the last 7 before --timeout may be left for the next watch.
+Without --timeout it ends with exit code 6 when no node has answered for 30 seconds. With it, it does so if it has no node when the time is over, or one that has said nothing for 7 seconds. If a node hangs later than that, its last events are left for the next watch.
 
 With -o json each event is one line. To go on after an interruption, give --from-leaf the leaf of the last event plus 1. Administrators and auditors see all events, users those of the keys that they may use.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
