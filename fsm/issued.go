@@ -365,10 +365,13 @@ func (is Issuers) CompromisedAbove(c Chain) *Issued {
 	return nil
 }
 
-// StillCertified finds the certificates by which authorities of the cluster still say that some public keys are those of authorities. It looks through all that was issued.
+// StillCertified finds the certificates by which authorities of the cluster still vouch for some public keys. It looks through all that was issued.
 func (is Issuers) StillCertified(keys []Fingerprint) (good []*Issued) {
+	if len(keys) == 0 {
+		return nil
+	}
 	is.state.issued.Scan(func(_ string, c *Issued) bool {
-		if c.Template == "" && slices.Contains(keys, c.Subject) && !c.Revoked() && c.NotAfter.After(is.state.now) && is.Banned(c, "") == nil {
+		if slices.Contains(keys, c.Subject) && !c.Revoked() && c.NotAfter.After(is.state.now) && is.Banned(c, "") == nil {
 			good = append(good, c)
 		}
 		return true

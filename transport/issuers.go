@@ -150,8 +150,8 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	pb := briefIssuerToPB(i)
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
 	warnings, _ := i.Warnings()
-	for n, warning := range warnings {
-		pb.Certificates[n].Warning = warning
+	for n, c := range i.Chains {
+		pb.Certificates[n].Warning = warnings[c.Version]
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }
@@ -159,9 +159,9 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 func briefIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
 	issuers := fsm.IssuersOf(i.State)
 	signing, _ := issuers.Signing(i.Key)
-	_, warning := i.Warnings()
+	_, warnings := i.Warnings()
 	return &vaultpb.Issuer{
-		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warning: warning,
+		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warnings: warnings,
 	}
 }
 

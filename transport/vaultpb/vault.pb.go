@@ -14572,7 +14572,7 @@ type Issuer struct {
 	Templates     []*Template            `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
 	Version       uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`                  // of x509: that of the key by which it issues now; 0: none has a certificate
 	NotAfter      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"` // of that version's chain, or its planned deactivation if that comes first
-	Warning       string                 `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`                   // that of the version by which it issues now, or of a stolen one that is not revoked
+	Warnings      []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                 // that of the version by which it issues now, and those of stolen ones that are not revoked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14656,11 +14656,11 @@ func (x *Issuer) GetNotAfter() *timestamppb.Timestamp {
 	return nil
 }
 
-func (x *Issuer) GetWarning() string {
+func (x *Issuer) GetWarnings() []string {
 	if x != nil {
-		return x.Warning
+		return x.Warnings
 	}
-	return ""
+	return nil
 }
 
 type IssuerCertificate struct {
@@ -20978,7 +20978,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\xb8\x02\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xba\x02\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -20986,8 +20986,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fcertificates\x18\x04 \x03(\v2$.conclave.vault.v1.IssuerCertificateR\fcertificates\x129\n" +
 	"\ttemplates\x18\x05 \x03(\v2\x1b.conclave.vault.v1.TemplateR\ttemplates\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x127\n" +
-	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x18\n" +
-	"\awarning\x18\b \x01(\tR\awarning\"\xd0\x02\n" +
+	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x1a\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\"\xd0\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +

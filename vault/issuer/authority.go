@@ -293,45 +293,41 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	return done, err
 }
 
-// Warnings says for each of Chains the gravest thing that is against it; empty if nothing is. Urgent has those of the version that issues now,
-// and of stolen versions that verifiers still trust.
-func (i Issuer) Warnings() (all []string, urgent string) {
+// Warnings says for each version the gravest thing that is against it. Urgent has those of the version that issues now, and of stolen versions that
+// an authority of the cluster still certifies, also by a certificate that was replaced or never installed.
+func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 	issuers := fsm.IssuersOf(i.State)
-	stolen := map[fsm.Version]fsm.Fingerprint{}
+	var stolen []fsm.Fingerprint
 	for _, v := range i.Record.Versions {
-		if !v.CompromisedAt.IsZero() && len(i.Chains) > 0 {
-			stolen[v.Version] = sha256.Sum256(v.PublicKey)
+		if !v.CompromisedAt.IsZero() && i.Record.Issues == fsm.IssuesX509 {
+			stolen = append(stolen, sha256.Sum256(v.PublicKey))
 		}
 	}
-	var good []*fsm.Issued
-	if len(stolen) > 0 {
-		good = issuers.StillCertified(slices.Collect(maps.Values(stolen)))
-	}
+	good := issuers.StillCertified(stolen)
 	signing, _ := issuers.Signing(i.Key)
-	var urgents []string
-	for _, c := range i.Chains {
-		why, unrevoked := i.flaw(c), false
+	all = map[fsm.Version]string{}
+	for _, v := range i.Record.Versions {
+		why, unrevoked := i.flaw(v), false
+		if why == "" {
+			continue
+		}
 		for _, one := range good {
-			if one.Subject == stolen[c.Version] && one.Key != i.Key { // a root is not ended by revoking it
+			if !v.CompromisedAt.IsZero() && one.Subject == sha256.Sum256(v.PublicKey) && one.Key != i.Key { // a root is not ended by revoking it
 				why += fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", one.Key, one.Serial)
 				unrevoked = true
 			}
 		}
-		if why != "" {
-			why = fmt.Sprintf("version %d of %s %s", c.Version, i.Key, why)
-		}
-		if all = append(all, why); unrevoked || why != "" && c.Version == signing.Version {
-			urgents = append(urgents, why)
+		if all[v.Version] = fmt.Sprintf("version %d of %s %s", v.Version, i.Key, why); unrevoked || v.Version == signing.Version {
+			urgent = append(urgent, all[v.Version])
 		}
 	}
-	return all, strings.Join(urgents, "; ")
+	return all, urgent
 }
 
-func (i Issuer) flaw(c fsm.Chain) string {
+func (i Issuer) flaw(v fsm.KeyVersion) string {
 	issuers := fsm.IssuersOf(i.State)
-	v, has := i.Record.Version(c.Version)
+	c, _ := i.Chain(v.Version)
 	switch revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c); {
-	case !has:
 	case !v.CompromisedAt.IsZero():
 		return "is compromised"
 	case revoked != nil:

@@ -315,13 +315,15 @@ func caList(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the authorities", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			var listed []*vaultpb.Issuer
+			var warnings []string
 			err := printList(cmd, e, &pages, func(ctx context.Context, q *vaultpb.ListIssuersRequest, opts ...grpc.CallOption) (*vaultpb.ListIssuersReply, error) {
 				page, err := c.ListIssuers(ctx, q, opts...)
-				listed = append(listed, page.GetItems()...)
+				for _, one := range page.GetItems() {
+					warnings = append(warnings, one.GetWarnings()...)
+				}
 				return page, err
 			}, &vaultpb.ListIssuersRequest{}, issuerTable)
-			warnOf(e, listed)
+			warnOf(e, warnings)
 			return err
 		}),
 	}
@@ -332,16 +334,20 @@ func caList(e *Env) *cobra.Command {
 func caShow(e *Env) *cobra.Command {
 	return ofIssuer(e, "show NAME", "Show an authority with its certificates and templates", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
-		defer warnOf(e, reply.GetIssuer().GetCertificates())
+		warnings := slices.Clone(reply.GetIssuer().GetWarnings())
+		for _, one := range reply.GetIssuer().GetCertificates() {
+			warnings = append(warnings, one.GetWarning())
+		}
+		defer warnOf(e, warnings)
 		return e.show(reply, err)
 	})
 }
 
-// warnOf says what the cluster has against authorities, or their versions.
-func warnOf[T interface{ GetWarning() string }](e *Env, all []T) {
-	for _, one := range all {
-		if one.GetWarning() != "" {
-			e.say("warning: %s", one.GetWarning())
+// warnOf says what the cluster has against authorities, each thing once.
+func warnOf(e *Env, warnings []string) {
+	for _, warning := range slices.Compact(slices.Sorted(slices.Values(warnings))) {
+		if warning != "" {
+			e.say("warning: %s", warning)
 		}
 	}
 }

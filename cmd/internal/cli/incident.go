@@ -59,7 +59,7 @@ func lockdownOrder(e *Env, verb, short string, order func(*client.Client, contex
 	}
 	c.Flags().StringVar(&req.Class, "class", "", "the keys of this class")
 	c.Flags().StringVar(&req.Label, "label", "", "the keys with this `name=value`; users=bob is every key that names bob")
-	c.Flags().StringVar(&req.Owner, "owner", "", "the keys that he made: bob, administrator/ada")
+	c.Flags().StringVar(&req.Owner, "owner", "", "the keys that he owns now: bob, administrator/ada")
 	c.MarkFlagsOneRequired("class", "label", "owner")
 	c.MarkFlagsMutuallyExclusive("class", "label", "owner")
 	e.completeFlag(c, "class", classNames)
@@ -154,6 +154,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 	if err != nil {
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
+	warnOf(in.env, reply.GetIssuer().GetWarnings())
 	for _, had := range reply.GetIssuer().GetCertificates() {
 		block, above := pem.Decode([]byte(had.GetChain()))
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)

@@ -82,7 +82,7 @@ func brief(answer any, o object) object {
 	case *vaultpb.KeyReply:
 		hidden = map[string]bool{"id": true, "still_admitted": true} // which is said as a warning
 	case *vaultpb.IssuerReply:
-		hidden = map[string]bool{"warning": true} // it is said on stderr
+		hidden = map[string]bool{"warnings": true} // they are said on stderr
 	case *vaultpb.StatusReply: // what matters of these is said as a warning
 		for _, name := range strings.Fields("node master_generation roster_version log_size feature_level keys_left destroyed_keys names_left roster_gone held_since needed_datacenters unsealed_datacenter may_decrypt") {
 			hidden[name] = true
