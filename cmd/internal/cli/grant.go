@@ -37,12 +37,8 @@ func grantCommand(e *Env, deny bool) *cobra.Command {
 			if cmd.Flags().Changed("from") && len(g.GetFrom()) == 0 { // as by a variable that is not set
 				return badArgument("--from is empty; leave the flag out if you mean no condition", "")
 			}
-			for _, pair := range g.GetContext() {
-				if pair.GetValue() == "" || strings.ContainsAny(pair.GetName()+pair.GetValue(), `*,=!"' `) { // it looks like a pattern or a list
-					e.say("warning: a context is compared letter by letter: this counts only where %q is %q", pair.GetName(), pair.GetValue())
-				}
-			}
 			g.Who, g.Actions, g.Path, req.Add = args[0], strings.Split(args[1], ","), args[2], []*vaultpb.Grant{g}
+			warnOfContext(e, g)
 			return changeGrants(cmd.Context(), e, c, req, try)
 		}),
 	}
@@ -61,6 +57,20 @@ func grantCommand(e *Env, deny bool) *cobra.Command {
 	whyFlag(c, &req.Reason, false)
 	try.flags(c)
 	return c
+}
+
+// warnOfContext says where a context counts for less than it seems to.
+func warnOfContext(e *Env, g *vaultpb.Grant) {
+	for _, pair := range g.GetContext() {
+		if pair.GetValue() == "" || strings.ContainsAny(pair.GetName()+pair.GetValue(), `*,=!"' `) { // it looks like a pattern or a list
+			e.say("warning: a context is compared letter by letter: this counts only where %q is %q", pair.GetName(), pair.GetValue())
+		}
+	}
+	for _, name := range g.GetActions() {
+		if len(g.GetContext()) > 0 && slices.Contains(fsm.Roles(), fsm.Role(name)) {
+			e.say("warning: of the role %s this counts only for encrypt, decrypt, rewrap and datakey, and with the context %s=NAME for issue; no other action has a context", name, fsm.TemplateContext)
+		}
+	}
 }
 
 // inTurn completes each argument by its own completer.

@@ -79,6 +79,8 @@ func warnStillAdmitted(e *Env, name string, still []*vaultpb.StillAdmitted) {
 		switch {
 		case strings.HasPrefix(a.GetThrough(), "administrator/"):
 			try = "conclave pki revoke --role administrator --name " + who
+		case strings.HasPrefix(a.GetThrough(), "grant "):
+			through, try = "by "+a.GetThrough(), "conclave grants remove "+strings.TrimPrefix(a.GetThrough(), "grant ")
 		case strings.HasPrefix(a.GetThrough(), "@"):
 			try += ", with --add-user for those of the group who are to keep it"
 		}
@@ -87,6 +89,8 @@ func warnStillAdmitted(e *Env, name string, still []*vaultpb.StillAdmitted) {
 			who = "everybody"
 		case group && a.GetSome():
 			who = "some of " + who
+		case a.GetSome() && strings.HasPrefix(through, "by "):
+			through += ", where its conditions hold"
 		case a.GetSome():
 			through = "if it is in " + a.GetThrough()
 		}
