@@ -365,18 +365,18 @@ func (is Issuers) CompromisedAbove(c Chain) *Issued {
 	return nil
 }
 
-// StillCertified finds the certificates by which authorities of the cluster still vouch for some public keys. It looks through all that was issued.
-func (is Issuers) StillCertified(keys []Fingerprint) (good []*Issued) {
+// Certifying finds the certificates for some public keys that have not ended, revoked ones too. It looks through all that was issued.
+func (is Issuers) Certifying(keys []Fingerprint) (all []*Issued) {
 	if len(keys) == 0 {
 		return nil
 	}
 	is.state.issued.Scan(func(_ string, c *Issued) bool {
-		if slices.Contains(keys, c.Subject) && !c.Revoked() && c.NotAfter.After(is.state.now) && is.Banned(c, "") == nil {
-			good = append(good, c)
+		if slices.Contains(keys, c.Subject) && c.NotAfter.After(is.state.now) {
+			all = append(all, c)
 		}
 		return true
 	})
-	return good
+	return all
 }
 
 // CountDistrusted counts the authorities with an active key in whose chain a certificate is revoked, or a key compromised.

@@ -303,7 +303,7 @@ func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 			stolen = append(stolen, sha256.Sum256(v.PublicKey))
 		}
 	}
-	good := issuers.StillCertified(stolen)
+	certificates := issuers.Certifying(stolen)
 	signing, _ := issuers.Signing(i.Key)
 	all = map[fsm.Version]string{}
 	for _, v := range i.Record.Versions {
@@ -311,10 +311,20 @@ func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 		if why == "" {
 			continue
 		}
-		for _, one := range good {
-			if !v.CompromisedAt.IsZero() && one.Subject == sha256.Sum256(v.PublicKey) && one.Key != i.Key { // a root is not ended by revoking it
+		for _, one := range certificates {
+			if v.CompromisedAt.IsZero() || one.Subject != sha256.Sum256(v.PublicKey) {
+				continue
+			}
+			switch {
+			case one.Key == i.Key && one.Version == v.Version: // nobody here knows when that is done, so it is not urgent
+				why += ", and it was a root: take it out of every verifier"
+			case !one.Revoked() && issuers.Banned(one, "") == nil:
 				why += fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", one.Key, one.Serial)
 				unrevoked = true
+			case !signsStatus(i.State, one):
+				why += fmt.Sprintf(", and no verifier hears of its revocation, because version %d of %s signs nothing: %s", one.Version, one.Key, endAbove)
+				_, installed := i.Chain(v.Version)
+				unrevoked = unrevoked || !installed // no certificate of the authority would show it
 			}
 		}
 		if all[v.Version] = fmt.Sprintf("version %d of %s %s", v.Version, i.Key, why); unrevoked || v.Version == signing.Version {
@@ -322,6 +332,19 @@ func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 		}
 	}
 	return all, urgent
+}
+
+// endAbove is what is left to do where an authority signs no revocations.
+const endAbove = "revoke that version's own certificate at its parent, or take that root out of every verifier"
+
+// signsStatus reports whether the version that has issued a certificate can tell verifiers about it.
+func signsStatus(s *fsm.State, c *fsm.Issued) bool {
+	k := s.KeyRecord(c.Key)
+	if k == nil {
+		return false
+	}
+	v, has := k.Version(c.Version)
+	return has && s.Permit(fsm.OpSignStatus, k, v, "").Allowed
 }
 
 func (i Issuer) flaw(v fsm.KeyVersion) string {

@@ -186,7 +186,7 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		more++
 	}
 	if v, _ := i.Record.Version(done.Version); i.Record.Issues == fsm.IssuesX509 && !i.State.Permit(fsm.OpSignStatus, i.Record, v, "").Allowed {
-		done.Warning = fmt.Sprintf("version %d of %s signs nothing at present, so no verifier hears of it; if that stays so, revoke the authority's own certificate", v.Version, i.Key)
+		done.Warning = fmt.Sprintf("version %d of %s signs nothing at present, so no verifier hears of it; if that stays so, %s", v.Version, i.Key, endAbove)
 	} else if i.notHeld() != nil {
 		done.Warning = fmt.Sprintf("%s is held since a restore, so no server hears of it until the key is released; to have all of its certificates refused, suspend it", i.Key)
 	} else if more > 0 {

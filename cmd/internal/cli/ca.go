@@ -334,13 +334,17 @@ func caList(e *Env) *cobra.Command {
 func caShow(e *Env) *cobra.Command {
 	return ofIssuer(e, "show NAME", "Show an authority with its certificates and templates", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
-		warnings := slices.Clone(reply.GetIssuer().GetWarnings())
-		for _, one := range reply.GetIssuer().GetCertificates() {
-			warnings = append(warnings, one.GetWarning())
-		}
-		defer warnOf(e, warnings)
+		defer warnOfVersions(e, reply.GetIssuer())
 		return e.show(reply, err)
 	})
+}
+
+func warnOfVersions(e *Env, i *vaultpb.Issuer) {
+	warnings := slices.Clone(i.GetWarnings())
+	for _, one := range i.GetCertificates() {
+		warnings = append(warnings, one.GetWarning())
+	}
+	warnOf(e, warnings)
 }
 
 // warnOf says what the cluster has against authorities, each thing once.

@@ -131,6 +131,13 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		in.replaceAuthority(ctx)
 	case hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilyCipher:
 		in.yours("rewrap", "conclave rewrap "+name+" --reason TEXT --in FILE --out FILE")
+	case in.key.GetIssues() == string(fsm.IssuesSSH):
+		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   (on every machine that trusts it)")
+	case in.key.GetIssues() == string(fsm.IssuesJWT):
+		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
+	case hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign:
+		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
+		fallthrough
 	default:
 		in.yours("publish", "conclave key public "+name)
 	}
@@ -149,12 +156,12 @@ func (in *incident) yours(step, command string) {
 
 // replaceAuthority notes what ends the trust in an authority: verifiers do not see a key's state. It is left to a person, because it stops every server below.
 func (in *incident) replaceAuthority(ctx context.Context) {
-	name, parent := in.key.GetName(), ""
+	name, parent := in.key.GetName(), " --parent PARENT"
 	reply, err := in.client.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
-	warnOf(in.env, reply.GetIssuer().GetWarnings())
+	warnOfVersions(in.env, reply.GetIssuer())
 	for _, had := range reply.GetIssuer().GetCertificates() {
 		block, above := pem.Decode([]byte(had.GetChain()))
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
@@ -174,7 +181,8 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
 		}
 	}
-	in.yours("check", "conclave ca show "+name) // a version may have had other certificates before
+	in.yours("check", "conclave ca show "+name+"   (do what its warnings say: a version may have more certificates)")
+	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that")
 	in.yours("certify", "conclave ca create "+name+parent+" --subject CN=NAME")
 }
 
