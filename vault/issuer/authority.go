@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/pem"
@@ -291,78 +290,4 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 		done.Chain = ""
 	}
 	return done, err
-}
-
-// Warnings says for each version the gravest thing that is against it. Urgent has those of the version that issues now, and of stolen versions that
-// an authority of the cluster still certifies, also by a certificate that was replaced or never installed.
-func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
-	issuers := fsm.IssuersOf(i.State)
-	var stolen []fsm.Fingerprint
-	for _, v := range i.Record.Versions {
-		if !v.CompromisedAt.IsZero() && i.Record.Issues == fsm.IssuesX509 {
-			stolen = append(stolen, sha256.Sum256(v.PublicKey))
-		}
-	}
-	certificates := issuers.Certifying(stolen)
-	signing, _ := issuers.Signing(i.Key)
-	all = map[fsm.Version]string{}
-	for _, v := range i.Record.Versions {
-		why, unrevoked := i.flaw(v), false
-		if why == "" {
-			continue
-		}
-		for _, one := range certificates {
-			if v.CompromisedAt.IsZero() || one.Subject != sha256.Sum256(v.PublicKey) {
-				continue
-			}
-			switch {
-			case one.Key == i.Key && one.Version == v.Version: // nobody here knows when that is done, so it is not urgent
-				why += ", and it was a root: take it out of every verifier"
-			case !one.Revoked() && issuers.Banned(one, "") == nil:
-				why += fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", one.Key, one.Serial)
-				unrevoked = true
-			case !signsStatus(i.State, one):
-				why += fmt.Sprintf(", and no verifier hears of its revocation, because version %d of %s signs nothing: %s", one.Version, one.Key, endAbove)
-				_, installed := i.Chain(v.Version)
-				unrevoked = unrevoked || !installed // no certificate of the authority would show it
-			}
-		}
-		if all[v.Version] = fmt.Sprintf("version %d of %s %s", v.Version, i.Key, why); unrevoked || v.Version == signing.Version {
-			urgent = append(urgent, all[v.Version])
-		}
-	}
-	return all, urgent
-}
-
-// endAbove is what is left to do where an authority signs no revocations.
-const endAbove = "revoke that version's own certificate at its parent, or take that root out of every verifier"
-
-// signsStatus reports whether the version that has issued a certificate can tell verifiers about it.
-func signsStatus(s *fsm.State, c *fsm.Issued) bool {
-	k := s.KeyRecord(c.Key)
-	if k == nil {
-		return false
-	}
-	v, has := k.Version(c.Version)
-	return has && s.Permit(fsm.OpSignStatus, k, v, "").Allowed
-}
-
-func (i Issuer) flaw(v fsm.KeyVersion) string {
-	issuers := fsm.IssuersOf(i.State)
-	c, _ := i.Chain(v.Version)
-	switch revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c); {
-	case !v.CompromisedAt.IsZero():
-		return "is compromised"
-	case revoked != nil:
-		why := fmt.Sprintf("is revoked by %s (%s)", revoked.Key, cmp.Or(string(revoked.Cause), "with another certificate for the same key"))
-		if !bytes.Equal(revoked.Certificate, c.Certificates[0]) {
-			return fmt.Sprintf("stands below certificate %s, which %s", revoked.Serial, why)
-		}
-		return why
-	case compromised != nil:
-		return fmt.Sprintf("stands below version %d of %s, which is compromised", compromised.Version, compromised.Key)
-	case v.State != fsm.StateActive:
-		return fmt.Sprintf("is %s, and signs no revocations", v.State)
-	}
-	return ""
 }

@@ -7,6 +7,7 @@
 //	names.go      the patterns of templates
 //	x509.go       certificates by templates
 //	authority.go  the certificates of authorities, and their chains
+//	warnings.go   what is against a version of an authority, and who still trusts a stolen one
 //	ssh.go        OpenSSH's certificates, and the files of sshd
 //	jwt.go        tokens, their JWKS and discovery
 //	issued.go     what was issued, and its revocation

@@ -211,6 +211,9 @@ func (n *newIssuer) inherit(e *Env, had *vaultpb.Issuer) {
 	was, next := had.GetCertificates()[at], &n.certificate
 	if !n.given("path-length") && was.PathLength != nil {
 		next.PathLength = min(next.GetPathLength(), was.GetPathLength())
+		if next.GetPathLength() < was.GetPathLength() {
+			e.say("--path-length was %d, and is %d now; to have it as it was, give the command again with --again --path-length %[1]d", was.GetPathLength(), next.GetPathLength())
+		}
 	}
 	for _, limit := range []struct {
 		flag string

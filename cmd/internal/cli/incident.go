@@ -126,6 +126,9 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	if err == nil && in.reason != "" { // also what an earlier run has ordered
 		err = awaitForce(ctx, in.client, in.key)
 	}
+	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign && in.key.GetIssues() != string(fsm.IssuesX509) {
+		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
+	}
 	switch {
 	case in.key.GetIssues() == string(fsm.IssuesX509):
 		in.replaceAuthority(ctx)
@@ -135,9 +138,6 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   (on every machine that trusts it)")
 	case in.key.GetIssues() == string(fsm.IssuesJWT):
 		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
-	case hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign:
-		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
-		fallthrough
 	default:
 		in.yours("publish", "conclave key public "+name)
 	}
@@ -182,7 +182,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 		}
 	}
 	in.yours("check", "conclave ca show "+name+"   (do what its warnings say: a version may have more certificates)")
-	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that")
+	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
 	in.yours("certify", "conclave ca create "+name+parent+" --subject CN=NAME")
 }
 
