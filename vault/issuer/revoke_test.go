@@ -114,3 +114,24 @@ func TestNoCertificateOutlastsTheKeyThatCouldRevokeIt(t *testing.T) {
 		t.Errorf("the warning is %q", done.Warning)
 	}
 }
+
+// TestAThiefCanPoseAsAProvider whose server is trusted by a root above the stolen authority. A revocation does not end that.
+func TestAThiefCanPoseAsAProvider(t *testing.T) {
+	p := newPKI(t)
+	ca, err := p.n1.Get(p.ctx, p.Admin, "ca")
+	p.must(nil, err)
+	chain := ca.Chains[0].Certificates
+	for name, certificates := range map[string][][]byte{"sso": chain[1:], "public": nil} {
+		p.Propose(fsm.TrustAuthority{Authority: fsm.ForeignAuthority{Name: name, Certificates: certificates, MaxLife: time.Hour,
+			Provider: &fsm.Provider{Issuer: "https://" + name + ".example", Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "email"}}})
+	}
+	p.Propose(fsm.ChangeKey{Name: "ca", Action: fsm.ActionCompromise, Reason: "stolen"})
+	own, err := x509.ParseCertificate(chain[0])
+	p.must(nil, err)
+	p.revoke(p.Admin, "root", own, fsm.CauseCACompromise)
+	ca, err = p.n1.Get(p.ctx, p.Admin, "ca")
+	p.must(nil, err)
+	if _, urgent := ca.Warnings(); len(urgent) != 1 || !strings.Contains(urgent[0], "pose as the provider sso") || strings.Contains(urgent[0], "public") {
+		t.Errorf("%q", urgent)
+	}
+}

@@ -56,9 +56,12 @@ func (i Issuer) stillTrusted(v fsm.KeyVersion, certificates []*fsm.Issued) (why 
 			pressing = pressing || !installed // no certificate of the authority would show it
 		}
 	}
-	for _, rule := range i.admitting(v, certificates) {
-		why += fmt.Sprintf(", and this cluster lets the thief in, by the rule %s, whatever is revoked (conclave pki distrust %[1]s)", rule)
-		pressing = true
+	for _, a := range i.admitting(sha256.Sum256(v.PublicKey)) {
+		if pressing = true; a.Provider != nil {
+			why += fmt.Sprintf(", and the thief can pose as the provider %s, whatever is revoked (give it another --ca, or: conclave provider remove %[1]s)", a.Name)
+		} else {
+			why += fmt.Sprintf(", and this cluster lets the thief in, by the rule %s, whatever is revoked (conclave pki distrust %[1]s)", a.Name)
+		}
 	}
 	return why, pressing
 }
@@ -96,31 +99,55 @@ func (i Issuer) flaw(v fsm.KeyVersion) string {
 	return ""
 }
 
-// admitting names the cluster's own rules of trust that take certificates made with a stolen version: they have its key, or one above any of its certificates.
-func (i Issuer) admitting(v fsm.KeyVersion, certificates []*fsm.Issued) (rules []string) {
-	issuers := fsm.IssuersOf(i.State)
-	own, _ := i.Chain(v.Version)
-	var above [][]byte
-	if own.NotAfter.After(i.State.Time()) {
-		above = slices.Clone(own.Certificates)
+// admitting finds the foreign authorities and providers whose certificates, as this cluster has them, stand above a stolen key.
+func (i Issuer) admitting(key fsm.Fingerprint) []fsm.ForeignAuthority {
+	trusted := slices.Clone(i.State.Foreign().Authorities())
+	if len(trusted) == 0 {
+		return nil
 	}
-	for _, one := range certificates {
-		chain, _ := issuers.Of(one.Key).Chain(one.Version)
-		above = append(above, chain.Certificates...)
-	}
-	keys := append(publicKeys(above), string(v.PublicKey))
-	for _, a := range i.State.Foreign().Authorities() {
-		if a.Provider == nil && slices.ContainsFunc(publicKeys(a.Certificates), func(key string) bool { return slices.Contains(keys, key) }) {
-			rules = append(rules, a.Name)
-		}
-	}
-	return rules
+	keys := above(i.State, key)
+	return slices.DeleteFunc(trusted, func(a fsm.ForeignAuthority) bool {
+		return !slices.ContainsFunc(keysOf(a.Certificates), func(key fsm.Fingerprint) bool { return slices.Contains(keys, key) })
+	})
 }
 
-func publicKeys(certificates [][]byte) (all []string) {
+// above is a key and all from which a path leads to it, by the certificates that this cluster has signed or installed. Revoked ones count: nodes read no revocations.
+func above(s *fsm.State, key fsm.Fingerprint) []fsm.Fingerprint {
+	issuers := fsm.IssuersOf(s)
+	installed := map[fsm.Fingerprint][]fsm.Fingerprint{} // the signers of each key
+	for _, one := range issuers.All() {
+		for _, chain := range one.Chains {
+			for keys := keysOf(chain.Certificates); len(keys) > 1; keys = keys[1:] {
+				installed[keys[0]] = append(installed[keys[0]], keys[1])
+			}
+		}
+	}
+	all := []fsm.Fingerprint{key}
+	for level := all; len(level) > 0; {
+		var signers []fsm.Fingerprint
+		for _, key := range level {
+			signers = append(signers, installed[key]...)
+		}
+		for _, one := range issuers.Certifying(level) {
+			if k := s.KeyRecord(one.Key); k != nil {
+				v, _ := k.Version(one.Version)
+				signers = append(signers, sha256.Sum256(v.PublicKey))
+			}
+		}
+		level = nil
+		for _, signer := range signers {
+			if !slices.Contains(all, signer) {
+				all, level = append(all, signer), append(level, signer)
+			}
+		}
+	}
+	return all
+}
+
+func keysOf(certificates [][]byte) (all []fsm.Fingerprint) {
 	for _, der := range certificates {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			all = append(all, string(c.RawSubjectPublicKeyInfo))
+			all = append(all, sha256.Sum256(c.RawSubjectPublicKeyInfo))
 		}
 	}
 	return all

@@ -67,6 +67,7 @@ The match can also be dns:{name}.svc.example, email:{name}@example.com or cn:{na
 				if freed != "" {
 					e.say("warning: %s", freed)
 				}
+				warnOfThieves(cmd.Context(), e, c, a.GetName())
 				return nil
 			})(cmd, args)
 		},

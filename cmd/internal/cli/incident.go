@@ -138,8 +138,10 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   (on every machine that trusts it)")
 	case in.key.GetIssues() == string(fsm.IssuesJWT):
 		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
-	default:
+	case hsm.Algorithm(in.key.GetAlgorithm()).Asymmetric():
 		in.yours("publish", "conclave key public "+name)
+	default:
+		in.yours("replace", "make every MAC anew that is still relied on: conclave mac "+name)
 	}
 	record = record.with("steps", in.steps)
 	if in.env.structured() {

@@ -263,7 +263,10 @@ A claim inside another is written with a slash: kubernetes.io/namespace.`,
 				}
 			}
 			req.Authority.Name, req.RequestId = args[0], e.flags.requestID
-			return e.show(c.TrustAuthority(cmd.Context(), req))
+			if err = e.show(c.TrustAuthority(cmd.Context(), req)); err == nil {
+				warnOfThieves(cmd.Context(), e, c, args[0])
+			}
+			return err
 		}),
 	}
 	s := c.Flags()
