@@ -12,7 +12,7 @@ import (
 )
 
 // Warnings says for each version the gravest thing that is against it. Urgent has those of the version that issues now, and of stolen versions that
-// an authority of the cluster still certifies, also by a certificate that was replaced or never installed.
+// an authority of the cluster still certifies, also by a certificate that was replaced or never installed; and it names revoked authorities below that the cluster itself still trusts.
 func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 	issuers := fsm.IssuersOf(i.State)
 	var stolen []fsm.Fingerprint
@@ -38,6 +38,13 @@ func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 			urgent = append(urgent, all[v.Version])
 		}
 	}
+	if i.Record.Issues == fsm.IssuesX509 && len(i.State.Foreign().Authorities()) > 0 {
+		for one := range issuers.IssuedBy(i.Key, "") {
+			if why := i.revokedAndAdmitted(one); why != "" {
+				urgent = append(urgent, why)
+			}
+		}
+	}
 	return all, urgent
 }
 
@@ -56,14 +63,20 @@ func (i Issuer) stillTrusted(v fsm.KeyVersion, certificates []*fsm.Issued) (why 
 			pressing = pressing || !installed // no certificate of the authority would show it
 		}
 	}
-	for _, a := range i.admitting(sha256.Sum256(v.PublicKey)) {
-		if pressing = true; a.Provider != nil {
-			why += fmt.Sprintf(", and the thief can pose as the provider %s, whatever is revoked (give it another --ca, or: conclave provider remove %[1]s)", a.Name)
-		} else {
-			why += fmt.Sprintf(", and this cluster lets the thief in, by the rule %s, whatever is revoked (conclave pki distrust %[1]s)", a.Name)
-		}
+	admitted := i.admitted(sha256.Sum256(v.PublicKey))
+	return why + admitted, pressing || admitted != ""
+}
+
+// revokedAndAdmitted says that an authority below, whose key has ended with this certificate, is still trusted by the cluster itself; empty if not.
+func (i Issuer) revokedAndAdmitted(c *fsm.Issued) string {
+	if c.Template != "" || !c.EndsKey() || !c.NotAfter.After(i.State.Time()) {
+		return ""
 	}
-	return why, pressing
+	admitted := i.admitted(c.Subject)
+	if admitted == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s has revoked the authority with certificate %s (%s)%s", i.Key, c.Serial, c.Cause, admitted)
 }
 
 // endAbove is what is left to do where an authority signs no revocations.
@@ -99,16 +112,23 @@ func (i Issuer) flaw(v fsm.KeyVersion) string {
 	return ""
 }
 
-// admitting finds the foreign authorities and providers whose certificates, as this cluster has them, stand above a stolen key.
-func (i Issuer) admitting(key fsm.Fingerprint) []fsm.ForeignAuthority {
-	trusted := slices.Clone(i.State.Foreign().Authorities())
+// admitted names the foreign authorities and providers whose certificates, as this cluster has them, stand above a stolen key. It goes on a sentence.
+func (i Issuer) admitted(key fsm.Fingerprint) (why string) {
+	trusted := i.State.Foreign().Authorities()
 	if len(trusted) == 0 {
-		return nil
+		return ""
 	}
 	keys := above(i.State, key)
-	return slices.DeleteFunc(trusted, func(a fsm.ForeignAuthority) bool {
-		return !slices.ContainsFunc(keysOf(a.Certificates), func(key fsm.Fingerprint) bool { return slices.Contains(keys, key) })
-	})
+	for _, a := range trusted {
+		switch {
+		case !slices.ContainsFunc(keysOf(a.Certificates), func(key fsm.Fingerprint) bool { return slices.Contains(keys, key) }):
+		case a.Provider != nil:
+			why += fmt.Sprintf(", and the thief can pose as the provider %s, whatever is revoked (give it another --ca, or: conclave provider remove %[1]s)", a.Name)
+		default:
+			why += fmt.Sprintf(", and this cluster lets the thief in, by the rule %s, whatever is revoked (conclave pki distrust %[1]s)", a.Name)
+		}
+	}
+	return why
 }
 
 // above is a key and all from which a path leads to it, by the certificates that this cluster has signed or installed. Revoked ones count: nodes read no revocations.

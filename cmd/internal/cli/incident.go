@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
 	"slices"
@@ -175,7 +176,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 		serial := own.SerialNumber.Text(16)
 		record := in.recordOf(ctx, serial, had.GetChain())
 		if record == nil {
-			in.yours("revoke", "have "+own.Issuer.String()+" revoke the serial number "+serial)
+			in.yours("revoke", "have "+own.Issuer.String()+" revoke the serial number "+hex.EncodeToString(own.SerialNumber.Bytes()))
 			parent = " --request FILE"
 			continue
 		}
