@@ -192,8 +192,6 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	} else if more > 0 {
 		done.Warning = fmt.Sprintf("other certificates for the same key were revoked, too: %d", more)
 	}
-	if i.Record.Issues == fsm.IssuesX509 {
-		done.Warning = strings.Trim(done.Warning+"; "+i.revokedAndAdmitted(done.Issued), "; ")
-	}
+	done.Warning = strings.Trim(done.Warning+"; "+i.revokedInVain(done.Issued), "; ")
 	return done, nil
 }

@@ -7,12 +7,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
 
 // Warnings says for each version the gravest thing that is against it. Urgent has those of the version that issues now, and of stolen versions that
-// an authority of the cluster still certifies, also by a certificate that was replaced or never installed; and it names revoked authorities below that the cluster itself still trusts.
+// an authority of the cluster still certifies, also by a certificate that was replaced or never installed; and it names revoked authorities below that somebody here still trusts.
 func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 	issuers := fsm.IssuersOf(i.State)
 	var stolen []fsm.Fingerprint
@@ -38,11 +39,9 @@ func (i Issuer) Warnings() (all map[fsm.Version]string, urgent []string) {
 			urgent = append(urgent, all[v.Version])
 		}
 	}
-	if i.Record.Issues == fsm.IssuesX509 && len(i.State.Foreign().Authorities()) > 0 {
-		for one := range issuers.IssuedBy(i.Key, "") {
-			if why := i.revokedAndAdmitted(one); why != "" {
-				urgent = append(urgent, why)
-			}
+	for one := range issuers.IssuedBy(i.Key, "") {
+		if why := i.revokedInVain(one); why != "" {
+			urgent = append(urgent, why)
 		}
 	}
 	return all, urgent
@@ -56,7 +55,7 @@ func (i Issuer) stillTrusted(v fsm.KeyVersion, certificates []*fsm.Issued) (why 
 		case one.Key == i.Key && one.Version == v.Version:
 			why += ", and it was a root: take it out of every verifier"
 		case !one.Revoked() && fsm.IssuersOf(i.State).Banned(one, "") == nil:
-			why += fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", one.Key, one.Serial)
+			why += notRevoked(one)
 			pressing = true
 		case !signsStatus(i.State, one):
 			why += fmt.Sprintf(", and no verifier hears of its revocation, because version %d of %s signs nothing: %s", one.Version, one.Key, endAbove)
@@ -67,16 +66,26 @@ func (i Issuer) stillTrusted(v fsm.KeyVersion, certificates []*fsm.Issued) (why 
 	return why + admitted, pressing || admitted != ""
 }
 
-// revokedAndAdmitted says that an authority below, whose key has ended with this certificate, is still trusted by the cluster itself; empty if not.
-func (i Issuer) revokedAndAdmitted(c *fsm.Issued) string {
-	if c.Template != "" || !c.EndsKey() || !c.NotAfter.After(i.State.Time()) {
+// revokedInVain says who still trusts an authority below, whose key has ended with this certificate: other parents, or the cluster itself. Empty: nobody here.
+// Others are not made to revoke, or one team's authority could end another's.
+func (i Issuer) revokedInVain(c *fsm.Issued) (why string) {
+	if i.Record.Issues != fsm.IssuesX509 || c.Template != "" || !c.EndsKey() || !c.NotAfter.After(i.State.Time()) {
 		return ""
 	}
-	admitted := i.admitted(c.Subject)
-	if admitted == "" {
+	issuers, stolen := fsm.IssuersOf(i.State), strings.HasSuffix(string(c.Cause), "-compromise") // for other causes it may well have moved
+	for _, other := range issuers.Certifying([]fsm.Fingerprint{c.Subject}) {
+		if other.Key != i.Key && !other.Revoked() && issuers.Banned(other, "") == nil && stolen {
+			why += notRevoked(other)
+		}
+	}
+	if why += i.admitted(c.Subject); why == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s has revoked the authority with certificate %s (%s)%s", i.Key, c.Serial, c.Cause, admitted)
+	return fmt.Sprintf("%s has revoked the authority with certificate %s (%s)%s", i.Key, c.Serial, c.Cause, why)
+}
+
+func notRevoked(c *fsm.Issued) string {
+	return fmt.Sprintf(", and %s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", c.Key, c.Serial)
 }
 
 // endAbove is what is left to do where an authority signs no revocations.
