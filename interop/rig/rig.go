@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -26,9 +27,14 @@ func Root() string {
 	return filepath.Join(filepath.Dir(file), "..", "..")
 }
 
+// building is held while a tool is built: tests that run side by side would each compile all of it.
+var building sync.Mutex
+
 // Tool builds the program that tools/NAME/go.mod pins, and returns its path. Go caches it: only the first time takes minutes.
 func Tool(t testing.TB, name string) string {
 	t.Helper()
+	building.Lock()
+	defer building.Unlock()
 	dir := filepath.Join(Root(), "interop", "tools", name)
 	mod, err := os.ReadFile(filepath.Join(dir, "go.mod"))
 	if err != nil {
