@@ -289,7 +289,7 @@ func (c *campaign) choose() (policy.Principal, fsm.KeyName, []string) {
 func (c *campaign) order(what string, give func(context.Context, *vault.Vault, fsm.RequestID) error) bool {
 	id := request()
 	for {
-		err := c.anywhere(func(v *vault.Vault) error {
+		err := c.anyNode().use(func(v *vault.Vault) error {
 			ctx, cancel := context.WithTimeout(c.ctx, between(500*time.Millisecond, 5*time.Second))
 			defer cancel()
 			return give(ctx, v, id)
@@ -307,9 +307,9 @@ func (c *campaign) order(what string, give func(context.Context, *vault.Vault, f
 	}
 }
 
-func (c *campaign) anywhere(f func(*vault.Vault) error) error {
+func (c *campaign) anyNode() *process {
 	ids := c.w.ids()
-	return c.w.node(ids[mathrand.IntN(len(ids))]).use(f)
+	return c.w.node(ids[mathrand.IntN(len(ids))])
 }
 
 func (c *campaign) suspendAndResume(name fsm.KeyName) {
@@ -405,11 +405,9 @@ func (c *campaign) unsealAll() {
 		sealed = sealed || p.sealed()
 	}
 	for i := 0; sealed && i < threshold; i++ {
-		_ = c.anywhere(func(v *vault.Vault) error { // faults make it fail, and the next round tries again
-			ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
-			defer cancel()
-			return c.giveShare(ctx, v, i)
-		})
+		ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+		_ = c.w.giveShare(ctx, c.anyNode(), c.w.custodians[i]) // faults make it fail, and the next round tries again
+		cancel()
 	}
 }
 

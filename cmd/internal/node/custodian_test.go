@@ -185,15 +185,16 @@ func (w *world) unseal(through ...fsm.NodeID) {
 }
 
 // giveShare is give for a caller whose cluster is being disturbed: it fails instead of ending the test.
-func (c *campaign) giveShare(ctx context.Context, v *vault.Vault, custodian int) error {
-	who := c.w.custodians[custodian]
-	nonce := make([]byte, 32)
-	_, _ = rand.Read(nonce)
-	opened, _, err := v.Seal.StartUnseal(ctx, c.w.admin, request(), who.Name(), nonce, who.Sign(fsm.UnsealRequestMessage(c.w.clusterID(), who.Name(), nonce)))
-	if err != nil {
+func (w *world) giveShare(ctx context.Context, p *process, who *ceremony.Identity) error {
+	return p.use(func(v *vault.Vault) error {
+		nonce := make([]byte, 32)
+		_, _ = rand.Read(nonce)
+		opened, _, err := v.Seal.StartUnseal(ctx, w.admin, request(), who.Name(), nonce, who.Sign(fsm.UnsealRequestMessage(w.clusterID(), who.Name(), nonce)))
+		if err != nil {
+			return err
+		}
+		bundle := w.bundle(p, who, opened.ID) // p has applied the order, so it has the roster
+		_, err = v.Seal.SubmitShare(ctx, w.admin, opened.ID, who.Name(), bundle, who.Sign(ceremony.BundleMessage(opened.ID, who.Name(), bundle)))
 		return err
-	}
-	bundle := c.w.bundle(c.w.node("n1"), who, opened.ID)
-	_, err = v.Seal.SubmitShare(ctx, c.w.admin, opened.ID, who.Name(), bundle, who.Sign(ceremony.BundleMessage(opened.ID, who.Name(), bundle)))
-	return err
+	})
 }

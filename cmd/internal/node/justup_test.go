@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -21,5 +22,24 @@ func TestANodeThatHasJustStartedNamesPeopleRightly(t *testing.T) {
 		if want := fsm.ActorOf(n3.replica.State().ClusterID(), fsm.RoleUser, "bob"); k.Owner != want {
 			t.Errorf("the owner is %s, want %s", k.Owner, want)
 		}
+	})
+}
+
+// TestSharesAreGivenWhileANodeKnowsNothing: the custodians of a campaign must not depend on one node. It may just have started, and have no roster yet.
+func TestSharesAreGivenWhileANodeKnowsNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.unsealed(3)
+		w.kill("n1")
+		if w.start("n1").replica.State().Initialised() { // it is still cut off
+			t.Fatal("it has caught up already")
+		}
+		w.kill("n2")
+		n2 := w.restart("n2")
+		w.isolate("n1")
+		w.leader("n2", "n3")
+		for _, who := range w.custodians[:threshold] {
+			w.must(w.giveShare(w.ctx(), n2, who))
+		}
+		w.within(10*time.Second, "n2 is unsealed", func() bool { return !n2.sealed() })
 	})
 }

@@ -33,9 +33,7 @@ func (c *campaign) reorganise(victim fsm.NodeID) {
 	case m.gone:
 		c.comeAgain(m.out)
 	case m.out == "":
-		if m.out = victim; m.leaves() && victim == "n1" { // that is where custodians look the roster up
-			m.out = "n2"
-		}
+		m.out = victim
 		c.reorder(members.NodeDrain)
 	case m.leaves():
 		m.removal = true
