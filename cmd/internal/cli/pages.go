@@ -1,8 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -59,7 +59,7 @@ func printList[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *E
 }
 
 func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of layout) error {
-	items, t, got := []any{}, e.look().table(of), 0
+	list, got := newListing(e, of), 0
 	next := func(q Q, token string) {
 		fields := q.ProtoReflect().Descriptor().Fields()
 		q.ProtoReflect().Set(fields.ByName("page_size"), protoreflect.ValueOfInt32(p.next(got)))
@@ -67,8 +67,6 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	}
 	next(query, p.token)
 	var last object
-	var list jsonList
-	var asYAML []byte
 	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
 		if err != nil {
 			return err
@@ -76,19 +74,7 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 		last = message(any(reply).(proto.Message).ProtoReflect())
 		page, _ := last.get("items").([]any)
 		got += len(page)
-		switch {
-		case !e.structured():
-			err = e.write(t.add(objects(page)))
-		case e.flags.output == formatJSON && e.flags.field == "":
-			err = list.add(e, page)
-		case e.flags.field == "" && len(page) > 0: // as text it takes a fiftieth of the memory
-			var text []byte
-			text, err = encodeYAML(object{{"items", page}})
-			asYAML = append(asYAML, bytes.TrimPrefix(text, []byte("items:\n"))...)
-		default:
-			items = append(items, page...)
-		}
-		if err != nil {
+		if err := list.add(page); err != nil {
 			return err
 		}
 		if p.onePage() || p.limit > 0 && got >= p.limit {
@@ -101,49 +87,117 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	if last.get("archived") == nil { // only a list that begins at the log's floor speaks of it
 		last = last.without("archived")
 	}
-	if list.begun {
-		return list.end(e, last.without("items", "index"))
+	return list.end(last.without("items", "index"))
+}
+
+// listing prints a list that comes in pages, in one format.
+type listing interface {
+	add(page []any) error
+	end(rest object) error // rest: the members that follow the items; at least next_page_token
+}
+
+func newListing(e *Env, of layout) listing {
+	switch {
+	case !e.structured():
+		return tableListing{e, e.look().table(of)}
+	case e.flags.field != "":
+		return &wholeListing{e, []any{}}
+	case e.flags.output == formatJSON:
+		return &jsonListing{e: e}
 	}
-	if asYAML != nil {
-		rest, err := encodeYAML(last.without("items", "index")) // a list has at least next_page_token
-		if err != nil {
-			return err
-		}
-		return e.write("items:\n" + string(asYAML) + string(rest))
-	}
-	if e.structured() {
-		return e.Print(append(object{{"items", items}}, last.without("items", "index")...))
-	}
-	if token := last.get("next_page_token"); token != "" {
-		e.say("there is more: --page-token %s", token)
+	return &yamlListing{e: e}
+}
+
+// tableListing prints rows as they come.
+type tableListing struct {
+	e     *Env
+	table *table
+}
+
+func (l tableListing) add(page []any) error { return l.e.write(l.table.add(objects(page))) }
+
+func (l tableListing) end(rest object) error {
+	if token := rest.get("next_page_token"); token != "" {
+		l.e.say("there is more: --page-token %s", token)
 	}
 	return nil
 }
 
-// jsonList writes {"items":[…],…} page by page: millions of uses do not fit into memory. After an error the document stays open, so that no program
-// takes a part for the whole.
-type jsonList struct{ begun bool }
+// wholeListing keeps all items, because --field may ask for any of them.
+type wholeListing struct {
+	e     *Env
+	items []any
+}
 
-func (l *jsonList) add(e *Env, page []any) error {
+func (l *wholeListing) add(page []any) error {
+	l.items = append(l.items, page...)
+	return nil
+}
+
+func (l *wholeListing) end(rest object) error { return l.e.Print(withItems(l.items, rest)) }
+
+func withItems(items []any, rest object) object { return append(object{{"items", items}}, rest...) }
+
+// jsonListing writes {"items":[…],…} page by page: millions of uses do not fit into memory. After an error the document stays open, so that no program
+// takes a part for the whole.
+type jsonListing struct {
+	e     *Env
+	begun bool
+}
+
+const jsonItems = `{"items":[`
+
+func (l *jsonListing) add(page []any) error {
 	if len(page) == 0 {
 		return nil
 	}
-	text, err := encode(object{{"items", page}})
+	text, err := encode(withItems(page, nil))
 	if err != nil {
 		return err
 	}
-	if text = bytes.TrimSuffix(text, []byte("]}")); l.begun {
-		text = append([]byte(","), bytes.TrimPrefix(text, []byte(`{"items":[`))...)
+	open := strings.TrimSuffix(string(text), "]}")
+	if l.begun {
+		open = "," + strings.TrimPrefix(open, jsonItems)
 	}
 	l.begun = true
-	return e.write(string(text))
+	return l.e.write(open)
 }
 
-// end closes the list, and writes the members that follow it.
-func (l *jsonList) end(e *Env, rest object) error {
-	text, err := encode(append(object{{"items", []any{}}}, rest...))
+func (l *jsonListing) end(rest object) error {
+	if !l.begun {
+		return l.e.Print(withItems([]any{}, rest))
+	}
+	text, err := encode(withItems([]any{}, rest))
 	if err != nil {
 		return err
 	}
-	return e.write(string(bytes.TrimPrefix(text, []byte(`{"items":[`))) + "\n")
+	return l.e.write(strings.TrimPrefix(string(text), jsonItems) + "\n")
+}
+
+// yamlListing prints nothing before the end, because a part of a YAML list reads like a whole one. It keeps the items as text, which is smaller than their tree.
+type yamlListing struct {
+	e     *Env
+	items strings.Builder
+}
+
+const yamlItems = "items:\n"
+
+func (l *yamlListing) add(page []any) error {
+	if len(page) == 0 {
+		return nil
+	}
+	text, err := encodeYAML(withItems(page, nil))
+	l.items.WriteString(strings.TrimPrefix(string(text), yamlItems))
+	return err
+}
+
+func (l *yamlListing) end(rest object) error {
+	if l.items.Len() == 0 {
+		return l.e.Print(withItems([]any{}, rest))
+	}
+	text, err := encodeYAML(rest)
+	if err != nil {
+		return err
+	}
+	return l.e.write(yamlItems + l.items.String() + string(text))
 }
