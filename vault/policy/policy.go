@@ -295,7 +295,11 @@ func vouched(s *fsm.State, p Principal) error {
 		return ErrReconnect
 	}
 	if d, by, denied := s.Foreign().Denial(a, p.Serial, identity); denied {
-		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s --undo", ErrUnauthenticated, d.Index, by)
+		what := "--identity " + d.Identity
+		if d.Serial != "" {
+			what = "--serial 0x" + d.Serial
+		}
+		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s %s --undo", ErrUnauthenticated, d.Index, by, what)
 	}
 	return nil
 }
