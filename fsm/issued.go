@@ -57,7 +57,8 @@ func (c Cause) valid() error {
 	return nil
 }
 
-func (c Cause) compromise() bool { return c == CauseKeyCompromise || c == CauseCACompromise }
+// Compromise reports whether the cause is a theft.
+func (c Cause) Compromise() bool { return c == CauseKeyCompromise || c == CauseCACompromise }
 
 // Issued is a certificate that a key has signed for somebody, by X.509 or for SSH.
 type Issued struct {
@@ -87,7 +88,7 @@ func (c *Issued) Revoked() bool { return c.Cause != "" }
 
 // EndsKey reports whether its revocation is about the public key, and so about all certificates for that: after a theft, and for an authority that was not just superseded.
 func (c *Issued) EndsKey() bool {
-	return c.Cause.compromise() || c.Revoked() && c.Template == "" && c.Certificate != nil && c.Cause != causeSuperseded
+	return c.Cause.Compromise() || c.Revoked() && c.Template == "" && c.Certificate != nil && c.Cause != causeSuperseded
 }
 
 // ProvenSubject is the subject of the events of a key, or of KEY:SERIAL, a certificate that the key has issued. Those are not the key's, or its history would drown in them.
@@ -304,7 +305,7 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	if !revoked.Revoked() {
 		told.From, revoked.RevokedAt = "valid", cmp.Or(min(x.first, x.state.now), x.state.now)
 	}
-	if !revoked.Revoked() || c.Cause.compromise() && (!revoked.Cause.compromise() || revoked.Withdrawer != "") {
+	if !revoked.Revoked() || c.Cause.Compromise() && (!revoked.Cause.Compromise() || revoked.Withdrawer != "") {
 		revoked.Withdrawer = withdrawer
 		revoked.Cause, revoked.Barrier, is.Revocations, is.RevokedAt = c.Cause, x.index, is.Revocations+1, x.state.now
 		revoked.put(x.state)
@@ -328,7 +329,7 @@ func (c WithdrawIssued) apply(x *execution) error {
 	if own == nil || own.By != x.entry.Actor || own.Template == "" {
 		return refuse(CodeDenied, "you did not ask for certificate %s; revoking those of others takes a grant of key.revoke-issued", clip(c.Serial))
 	}
-	if own.Cause.compromise() || own.Revoked() && !c.Cause.compromise() { // else anybody could fill the log with one certificate
+	if own.Cause.Compromise() || own.Revoked() && !c.Cause.Compromise() { // else anybody could fill the log with one certificate
 		x.result.Barrier = own.Barrier
 		return c.Cause.valid()
 	}
@@ -365,18 +366,11 @@ func (is Issuers) CompromisedAbove(c Chain) *Issued {
 	return nil
 }
 
-// Certifying finds the certificates for some public keys that have not ended, revoked ones too. It looks through all that was issued.
-func (is Issuers) Certifying(keys []Fingerprint) (all []*Issued) {
-	if len(keys) == 0 {
-		return nil
+// Unexpired yields the certificates of all issuers that have not ended, revoked ones too: up to MaxIssued, and those of authorities.
+func (is Issuers) Unexpired() iter.Seq[*Issued] {
+	return func(yield func(*Issued) bool) {
+		is.state.issued.Scan(func(_ string, c *Issued) bool { return !c.NotAfter.After(is.state.now) || yield(c) })
 	}
-	is.state.issued.Scan(func(_ string, c *Issued) bool {
-		if slices.Contains(keys, c.Subject) && c.NotAfter.After(is.state.now) {
-			all = append(all, c)
-		}
-		return true
-	})
-	return all
 }
 
 // CountDistrusted counts the authorities with an active key in whose chain a certificate is revoked, or a key compromised.

@@ -394,13 +394,21 @@ func (k *Key) tally(s *State, by int) {
 
 // untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
 func (x *execution) untainted(m Material) error {
-	hash := string(materialHash(m.PublicKey, m.Blob))
-	_, lost := x.state.lostTaints.Get(hash)
-	if _, known := x.state.tainted.Get(hash); known || lost {
+	if isTainted(x.state, materialHash(m.PublicKey, m.Blob)) {
 		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
 	}
 	return nil
 }
+
+func isTainted(s *State, hash []byte) bool {
+	_, known := s.tainted.Get(string(hash))
+	_, lost := s.lostTaints.Get(string(hash))
+	return known || lost
+}
+
+// ReportedCompromised reports whether a public key was recorded as compromised, also as a partner's key, and also if it was destroyed since.
+// That is enough for a warning. To refuse somebody, ask CompromisedPair.
+func ReportedCompromised(s *State, key Fingerprint) bool { return isTainted(s, key[:]) }
 
 // CompromisedPair reports whether a public key (DER) is that of a compromised version whose private half was here. A partner's key does not count, nor a tombstone, which
 // may be of one: anybody can store another's public key, and report it.

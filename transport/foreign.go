@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/foreign"
+	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -77,8 +78,15 @@ func (s clusterServer) DenyForeign(ctx context.Context, r *vaultpb.DenyForeignRe
 // ListTrusted implements vaultpb.ClusterServer.
 func (s clusterServer) ListTrusted(ctx context.Context, _ *vaultpb.ListTrustedRequest) (*vaultpb.ListTrustedReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListTrustedReply, error) {
-		all, index, err := s.vault.Members.Trusted(ctx, c)
-		return &vaultpb.ListTrustedReply{Items: each(all, foreignToPB), Index: index}, err
+		all, state, err := s.vault.Members.Trusted(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		items, warnings := each(all, foreignToPB), issuer.TrustWarnings(state)
+		for _, a := range items {
+			a.Warning = warnings[a.GetName()]
+		}
+		return &vaultpb.ListTrustedReply{Items: items, Index: state.Applied()}, nil
 	})
 }
 

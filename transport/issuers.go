@@ -25,7 +25,7 @@ func (s issuersServer) GetIssuer(ctx context.Context, r *vaultpb.GetIssuerReques
 func (s issuersServer) ListIssuers(ctx context.Context, r *vaultpb.ListIssuersRequest) (*vaultpb.ListIssuersReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListIssuersReply, error) {
 		page, next, index, err := s.vault.Issuers.List(ctx, c, r.GetPageToken(), int(r.GetPageSize()))
-		return &vaultpb.ListIssuersReply{Items: each(page, briefIssuerToPB), NextPageToken: next, Index: index}, err
+		return &vaultpb.ListIssuersReply{Items: each(page, listedIssuerToPB), NextPageToken: next, Index: index}, err
 	})
 }
 
@@ -147,19 +147,23 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	if err != nil {
 		return nil, err
 	}
-	pb := briefIssuerToPB(i)
+	byVersion, urgent := i.Warnings()
+	pb := briefIssuerToPB(i, urgent)
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
-	warnings, _ := i.Warnings()
 	for n, c := range i.Chains {
-		pb.Certificates[n].Warning = warnings[c.Version]
+		pb.Certificates[n].Warning = byVersion[c.Version]
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }
 
-func briefIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
+func listedIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
+	_, urgent := i.Warnings()
+	return briefIssuerToPB(i, urgent)
+}
+
+func briefIssuerToPB(i issuer.Issuer, warnings []string) *vaultpb.Issuer {
 	issuers := fsm.IssuersOf(i.State)
 	signing, _ := issuers.Signing(i.Key)
-	_, warnings := i.Warnings()
 	return &vaultpb.Issuer{
 		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warnings: warnings,
 	}

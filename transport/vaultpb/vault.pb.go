@@ -8410,6 +8410,7 @@ type ForeignAuthority struct {
 	SetWith       string                 `protobuf:"bytes,10,opt,name=set_with,json=setWith,proto3" json:"set_with,omitempty"` // serial of the certificate with which he did
 	Provider      *Provider              `protobuf:"bytes,11,opt,name=provider,proto3" json:"provider,omitempty"`              // its people log in, and show no certificates: then certificates are those of its server, and max_life is a session's (0: 8 hours)
 	Outdated      bool                   `protobuf:"varint,12,opt,name=outdated,proto3" json:"outdated,omitempty"`             // the rule was changed after the backup from which the cluster was restored: it lets nobody in until it is set again; the cluster sets it
+	Warning       string                 `protobuf:"bytes,13,opt,name=warning,proto3" json:"warning,omitempty"`                // it believes an authority whose key is compromised or revoked; the cluster sets it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8526,6 +8527,13 @@ func (x *ForeignAuthority) GetOutdated() bool {
 		return x.Outdated
 	}
 	return false
+}
+
+func (x *ForeignAuthority) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // Denial is of a serial number or of an identity.
@@ -20452,7 +20460,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vissued_with\x18\n" +
 	" \x01(\tR\n" +
 	"issuedWith\x12\x16\n" +
-	"\x06origin\x18\v \x01(\tR\x06origin\"\x9a\x03\n" +
+	"\x06origin\x18\v \x01(\tR\x06origin\"\xb4\x03\n" +
 	"\x10ForeignAuthority\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\fcertificates\x18\x02 \x03(\fR\fcertificates\x12\x14\n" +
@@ -20466,7 +20474,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bset_with\x18\n" +
 	" \x01(\tR\asetWith\x127\n" +
 	"\bprovider\x18\v \x01(\v2\x1b.conclave.vault.v1.ProviderR\bprovider\x12\x1a\n" +
-	"\boutdated\x18\f \x01(\bR\boutdated\"\x80\x01\n" +
+	"\boutdated\x18\f \x01(\bR\boutdated\x12\x18\n" +
+	"\awarning\x18\r \x01(\tR\awarning\"\x80\x01\n" +
 	"\x06Denial\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x16\n" +

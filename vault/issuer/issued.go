@@ -155,7 +155,7 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		return Certificate{}, err
 	}
 	if end := target.NotAfter.Time(); end.Before(k.now(ctx)) {
-		return Certificate{}, invalid("the certificate ended on %s, so nothing is left to revoke", end.Format(time.RFC3339))
+		return Certificate{}, invalid("the certificate ended on %s, and needs no revocation; a renewal may have the same key: see conclave ca certificates %s", end.Format(time.RFC3339), i.Key)
 	}
 	order := func(one *fsm.Issued) fsm.Command {
 		cmd := fsm.RevokeIssued{Key: i.Key, Version: one.Version, Serial: one.Serial, NotAfter: one.NotAfter, Subject: one.Subject, Cause: cmp.Or(r.Cause, "unspecified"), Reason: r.Reason}
@@ -185,13 +185,13 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		}
 		more++
 	}
-	if v, _ := i.Record.Version(done.Version); i.Record.Issues == fsm.IssuesX509 && !i.State.Permit(fsm.OpSignStatus, i.Record, v, "").Allowed {
-		done.Warning = fmt.Sprintf("version %d of %s signs nothing at present, so no verifier hears of it; if that stays so, %s", v.Version, i.Key, endAbove)
+	if i.Record.Issues == fsm.IssuesX509 && !signsStatus(i.State, done.Issued) {
+		done.Warning = fmt.Sprintf("version %d of %s signs nothing at present, so no verifier hears of it; if that stays so, %s", done.Version, i.Key, endAbove)
 	} else if i.notHeld() != nil {
 		done.Warning = fmt.Sprintf("%s is held since a restore, so no server hears of it until the key is released; to have all of its certificates refused, suspend it", i.Key)
 	} else if more > 0 {
 		done.Warning = fmt.Sprintf("other certificates for the same key were revoked, too: %d", more)
 	}
-	done.Warning = strings.Trim(done.Warning+"; "+i.revokedInVain(done.Issued), "; ")
+	done.Warning = sentence(done.Warning, i.revokedInVain(done.Issued))
 	return done, nil
 }

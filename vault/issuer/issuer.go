@@ -58,6 +58,7 @@ type Issuer struct {
 	*fsm.Issuer
 	Record *fsm.Key
 	State  *fsm.State
+	survey *survey // of State; all issuers of a page share one
 }
 
 func invalid(format string, args ...any) error {
@@ -65,7 +66,7 @@ func invalid(format string, args ...any) error {
 }
 
 func issuerOf(s *fsm.State, name fsm.KeyName) (Issuer, error) {
-	i := Issuer{fsm.IssuersOf(s).Of(name), s.KeyRecord(name), s}
+	i := Issuer{fsm.IssuersOf(s).Of(name), s.KeyRecord(name), s, &survey{state: s}}
 	switch {
 	case i.Record == nil || i.Record.Destroyed():
 		return i, fmt.Errorf("%w: there is no issuer %q; see conclave ca list", guard.ErrNotFound, name)
@@ -134,6 +135,7 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 	if size, err = control.PageSize(size); err != nil {
 		return nil, "", 0, err
 	}
+	shared := &survey{state: s}
 	for _, one := range fsm.IssuersOf(s).All() {
 		if string(one.Key) <= after || policy.Authorize(s, c, fsm.ReadKey, s.OfKey(one.Key)) != nil {
 			continue
@@ -141,7 +143,7 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 		if len(page) == size {
 			return page, string(page[size-1].Key), s.Applied(), nil
 		}
-		page = append(page, Issuer{one, s.KeyRecord(one.Key), s})
+		page = append(page, Issuer{one, s.KeyRecord(one.Key), s, shared})
 	}
 	return page, "", s.Applied(), nil
 }

@@ -127,7 +127,7 @@ func TestAHeldKeySaysOnlyThatItIsNotTrusted(t *testing.T) {
 	m := fsm.New()
 	m.TakeAgain(1, fsm.Entry{Command: fsm.BeginEpoch{}, Time: 1}, 0) // an epoch that had not heard of everything
 	for state, speaks := range map[fsm.KeyState]bool{fsm.StateActive: false, fsm.StateSuspended: true, fsm.StateCompromised: true} {
-		i := Issuer{&fsm.Issuer{}, &fsm.Key{Name: "ssh", Primary: 1, Versions: []fsm.KeyVersion{{Version: 1, State: state}}}, m.Publish()}
+		i := Issuer{Issuer: &fsm.Issuer{}, Record: &fsm.Key{Name: "ssh", Primary: 1, Versions: []fsm.KeyVersion{{Version: 1, State: state}}}, State: m.Publish()}
 		if err := i.notHeld(); (err == nil) != speaks {
 			t.Errorf("%s: %v", state, err)
 		}

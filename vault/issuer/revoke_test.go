@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"strings"
 	"testing"
@@ -133,5 +134,52 @@ func TestAThiefCanPoseAsAProvider(t *testing.T) {
 	p.must(nil, err)
 	if _, urgent := ca.Warnings(); len(urgent) != 1 || !strings.Contains(urgent[0], "pose as the provider sso") || strings.Contains(urgent[0], "public") {
 		t.Errorf("%q", urgent)
+	}
+}
+
+// TestARuleWarnsOfARevokedAuthority, unless its certificate was only replaced.
+func TestARuleWarnsOfARevokedAuthority(t *testing.T) {
+	for cause, want := range map[fsm.Cause]string{"superseded": "", "cessation-of-operation": `the authority "CN=The ca" is revoked by root (cessation-of-operation)`} {
+		p := newPKI(t)
+		own := p.trustRoot()
+		p.revoke(p.Admin, "root", own, cause)
+		if got, _, _ := strings.Cut(issuer.TrustWarnings(p.Node("n1").Control.State())["corp"], ";"); got != want {
+			t.Errorf("%s: %q, want %q", cause, got, want)
+		}
+	}
+}
+
+// trustRoot makes the rule corp for all below the root, and returns the certificate of the authority below it.
+func (p pki) trustRoot() *x509.Certificate {
+	p.t.Helper()
+	ca, err := p.n1.Get(p.ctx, p.Admin, "ca")
+	p.must(nil, err)
+	chain := ca.Chains[0].Certificates
+	p.Propose(fsm.TrustAuthority{Authority: fsm.ForeignAuthority{Name: "corp", Certificates: chain[1:], MaxLife: time.Hour, Match: "cn:{name}", Identity: "{name}"}})
+	own, err := x509.ParseCertificate(chain[0])
+	p.must(nil, err)
+	return own
+}
+
+// BenchmarkWarnings of a list, by the number of stolen authorities. The time for each of them must not grow with their number.
+func BenchmarkWarnings(b *testing.B) {
+	for _, stolen := range []int{20, 200} {
+		b.Run(fmt.Sprint(stolen), func(b *testing.B) {
+			p := newPKI(b)
+			p.trustRoot()
+			for n := range stolen {
+				name := fsm.KeyName(fmt.Sprintf("ca-%d", n))
+				p.must(nil, p.authority(name, issuer.Authority{Issuer: "root"}))
+				p.Propose(fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"})
+			}
+			for b.Loop() {
+				page, _, _, err := p.n1.List(p.ctx, p.Admin, "", 1000)
+				p.must(nil, err)
+				for _, one := range page {
+					one.Warnings()
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*stolen), "µs/authority")
+		})
 	}
 }

@@ -33,7 +33,7 @@ import (
 // pki is two nodes with the root "root", below it "ca" for example.com, and the user web, who may use its template "web".
 type pki struct {
 	*vaulttest.Cluster
-	t      *testing.T
+	t      testing.TB
 	ctx    context.Context
 	n1, n2 *issuer.Keeper
 	web    policy.Principal
@@ -46,7 +46,7 @@ func (p pki) must(_ any, err error) {
 	}
 }
 
-func newPKI(t *testing.T) pki {
+func newPKI(t testing.TB) pki {
 	c := vaulttest.Start(t, "n1", "n2")
 	p := pki{c, t, t.Context(), c.Node("n1").Issuers, c.Node("n2").Issuers, c.Client(fsm.RoleUser, "web")}
 	p.must(nil, p.authority("root", issuer.Authority{Issuer: "root", PathLength: 1}))

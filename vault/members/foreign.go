@@ -62,11 +62,11 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	return nil
 }
 
-// Trusted lists the foreign authorities by name.
-func (k *Keeper) Trusted(ctx context.Context, c policy.Principal) ([]fsm.ForeignAuthority, uint64, error) {
+// Trusted lists the foreign authorities by name, with the state that has them.
+func (k *Keeper) Trusted(ctx context.Context, c policy.Principal) ([]fsm.ForeignAuthority, *fsm.State, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ReadTrusted, fsm.Resource{})
 	if err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
-	return s.Foreign().Authorities(), s.Applied(), nil
+	return s.Foreign().Authorities(), s, nil
 }

@@ -398,13 +398,3 @@ func templateDelete(e *Env) *cobra.Command {
 		return e.show(c.DeleteTemplate(cmd.Context(), &vaultpb.DeleteTemplateRequest{RequestId: e.flags.requestID, Name: args[0], Template: args[1]}))
 	})
 }
-
-// warnOfThieves follows a new rule of trust: it may stand above an authority that was stolen.
-func warnOfThieves(ctx context.Context, e *Env, c *client.Client, rule string) {
-	page, _ := c.ListIssuers(ctx, &vaultpb.ListIssuersRequest{PageSize: maxPage}) // the rule is made, whether or not the caller may read the authorities
-	for _, one := range page.GetItems() {
-		warnOf(e, slices.DeleteFunc(one.GetWarnings(), func(w string) bool {
-			return !strings.Contains(w, "pki distrust "+rule+")") && !strings.Contains(w, "provider remove "+rule+")")
-		}))
-	}
-}

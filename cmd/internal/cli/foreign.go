@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
@@ -222,11 +223,24 @@ func shortSums(o object) any {
 	return all
 }
 
-// warnOfOutdated names the rules that are listed, and let nobody in.
-func warnOfOutdated(e *Env, rules []*vaultpb.ForeignAuthority, remedy string) {
+// warnOfRules names the rules that are listed, and let nobody in.
+// warnOfThieves follows a new rule of trust: it may stand above an authority that was stolen.
+func warnOfThieves(ctx context.Context, e *Env, c *client.Client, rule string) {
+	reply, err := c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{})
+	if err != nil { // the rule is made all the same
+		e.say("warning: it is not known whether %s believes a stolen authority: %v", rule, err)
+	}
+	warnOfRules(e, slices.DeleteFunc(reply.GetItems(), func(a *vaultpb.ForeignAuthority) bool { return a.GetName() != rule }), "")
+}
+
+// warnOfRules says what is against rules of trust. The remedy is the command that sets one again.
+func warnOfRules(e *Env, rules []*vaultpb.ForeignAuthority, remedy string) {
 	for _, a := range rules {
 		if a.GetOutdated() {
 			e.say("warning: %s lets nobody in: it was changed after the backup from which the cluster was restored. Set it again: %s", a.GetName(), remedy)
+		}
+		if a.GetWarning() != "" {
+			e.say("warning: %s", a.GetWarning())
 		}
 	}
 }
@@ -240,7 +254,7 @@ func pkiTrusted(e *Env) *cobra.Command {
 				return err
 			}
 			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() != nil }) // conclave provider list
-			warnOfOutdated(e, reply.GetItems(), "conclave pki trust")
+			warnOfRules(e, reply.GetItems(), "conclave pki trust")
 			return e.showItems(message(reply.ProtoReflect()), trustedTable)
 		}),
 	}

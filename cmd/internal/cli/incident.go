@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -159,13 +160,16 @@ func (in *incident) yours(step, command string) {
 
 // replaceAuthority notes what ends the trust in an authority: verifiers do not see a key's state. It is left to a person, because it stops every server below.
 func (in *incident) replaceAuthority(ctx context.Context) {
-	name, parent := in.key.GetName(), " --parent PARENT"
+	name, parent, length := in.key.GetName(), " --parent PARENT", ""
 	reply, err := in.client.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
 	for _, had := range reply.GetIssuer().GetCertificates() {
+		if length = ""; had.GetPathLength() > 0 { // else the authorities below it could not be certified again
+			length = fmt.Sprintf(" --path-length %d", had.GetPathLength())
+		}
 		block, above := pem.Decode([]byte(had.GetChain()))
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
 		if err != nil || len(bytes.TrimSpace(above)) == 0 {
@@ -180,13 +184,13 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 			parent = " --request FILE"
 			continue
 		}
-		if parent = " --parent " + record.GetIssuer(); !strings.HasSuffix(record.GetCause(), "-compromise") {
+		if parent = " --parent " + record.GetIssuer(); !fsm.Cause(record.GetCause()).Compromise() {
 			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
 		}
 	}
 	in.yours("check", "conclave ca show "+name+"   (do what its warnings say: a version may have more certificates)")
 	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
-	in.yours("certify", "conclave ca create "+name+parent+" --subject CN=NAME")
+	in.yours("certify", "conclave ca create "+name+parent+length+" --subject CN=NAME")
 }
 
 // recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.

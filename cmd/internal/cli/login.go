@@ -200,7 +200,7 @@ func providerCommand(e *Env) *cobra.Command {
 				return err
 			}
 			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() == nil })
-			warnOfOutdated(e, reply.GetItems(), "conclave provider add")
+			warnOfRules(e, reply.GetItems(), "conclave provider add")
 			of := func(name string) column {
 				return column{strings.ToUpper(name), func(o object) any { p, _ := o.get("provider").(object); return p.get(name) }}
 			}

@@ -80,7 +80,7 @@ func TestARuleThatLetsNobodyInIsNamed(t *testing.T) {
 	var said strings.Builder
 	e := &Env{}
 	e.deps.Stderr = &said
-	warnOfOutdated(e, []*vaultpb.ForeignAuthority{{Name: "good"}, {Name: "prod", Outdated: true}}, "conclave pki trust")
+	warnOfRules(e, []*vaultpb.ForeignAuthority{{Name: "good"}, {Name: "prod", Outdated: true}}, "conclave pki trust")
 	if got := said.String(); !strings.HasPrefix(got, "warning: prod lets nobody in") || !strings.HasSuffix(got, "conclave pki trust\n") {
 		t.Errorf("it said %q", got)
 	}
