@@ -7,6 +7,7 @@ import (
 	mathrand "math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -179,7 +180,7 @@ func (c *campaign) run() {
 	for _, f := range []func(){c.employAndDismiss, c.dropAndWelcome, c.spendAndGrant, c.changeClasses, c.guardTheSeal, c.disturb} {
 		c.all.Go(f)
 	}
-	for c.pause(c.length); c.tooLittle() && c.pause(time.Second); { // a campaign with bad luck goes on until it says something
+	for c.pause(c.length); c.tooLittle() && !c.w.t.Failed() && c.pause(time.Second); { // a campaign with bad luck goes on until it says something
 	}
 	cancel()
 	c.all.Wait()
@@ -285,7 +286,7 @@ func (c *campaign) choose() (policy.Principal, fsm.KeyName, []string) {
 }
 
 // order gives one order through any node, again with the same request id until it is acknowledged; false if the campaign ended
-// before. A refusal is a defect: whoever orders here orders what the state allows.
+// before. A refusal is a defect: whoever orders here orders what the state allows. Only a drain may have to wait until another node is unsealed.
 func (c *campaign) order(what string, give func(context.Context, *vault.Vault, fsm.RequestID) error) bool {
 	id := request()
 	for {
@@ -297,7 +298,7 @@ func (c *campaign) order(what string, give func(context.Context, *vault.Vault, f
 		if err == nil {
 			return true
 		}
-		if refused, is := errors.AsType[*control.Refused](err); is {
+		if refused, is := errors.AsType[*control.Refused](err); is && !strings.Contains(refused.Message, "no key could be used without it") {
 			c.w.t.Errorf("%s was refused: %s %v", what, refused.Code, err)
 			return false
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	mathrand "math/rand/v2"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -120,4 +121,24 @@ func (c *campaign) endMembership() {
 	if c.members.removal {
 		c.w.stop(c.members.out)
 	}
+}
+
+// TestACampaignWaitsToDrainTheLastServingNode: faults can leave all others sealed for a while, and the refusal is right then.
+func TestACampaignWaitsToDrainTheLastServingNode(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.unsealed(3)
+		for _, id := range []fsm.NodeID{"n2", "n3"} {
+			w.stop(id)
+			w.start(id)
+		}
+		w.serving(3)
+		ctx, cancel := context.WithCancel(w.ctx())
+		c := &campaign{w: w, o: newOracle(), ctx: ctx}
+		defer c.all.Wait()
+		defer cancel()
+		c.reorganise("n1")
+		w.never(10*time.Second, "the order ends", func() bool { return !c.members.busy.Load() })
+		w.unseal("n2")
+		w.within(time.Minute, "n1 is drained", func() bool { return len(c.met.missing(orderDrained)) == 0 })
+	})
 }
