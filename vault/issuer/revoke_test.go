@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -181,5 +182,29 @@ func BenchmarkWarnings(b *testing.B) {
 			}
 			b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*stolen), "µs/authority")
 		})
+	}
+}
+
+// TestOneWarningHidesNoOther: a rule names each authority, and of two revocations of one key the theft counts.
+func TestOneWarningHidesNoOther(t *testing.T) {
+	for _, raised := range []int{0, 1} {
+		p := newPKI(t)
+		own := []*x509.Certificate{p.trustRoot()}
+		p.must(nil, p.authority("other", issuer.Authority{Issuer: "other", PathLength: 1}))
+		p.must(nil, p.authority("ca", issuer.Authority{Issuer: "root"}))
+		own = append(own, p.trustRoot())
+		slices.SortFunc(own, func(a, b *x509.Certificate) int { return a.SerialNumber.Cmp(b.SerialNumber) })
+		p.must(nil, p.authority("ca", issuer.Authority{Issuer: "other"}))
+		p.revoke(p.Admin, "root", own[0], "cessation-of-operation") // and with it the second
+		p.revoke(p.Admin, "root", own[raised], fsm.CauseCACompromise)
+		root, err := p.n1.Get(p.ctx, p.Admin, "root")
+		p.must(nil, err)
+		if _, urgent := root.Warnings(); len(urgent) != 1 || !strings.Contains(urgent[0], "other has not revoked") {
+			t.Errorf("%q", urgent)
+		}
+		p.Propose(fsm.ChangeKey{Name: "root", Action: fsm.ActionCompromise, Reason: "stolen"})
+		if got := issuer.TrustWarnings(p.Node("n1").Control.State())["corp"]; !strings.Contains(got, "The root") || !strings.Contains(got, `"CN=The ca" is revoked by root (ca-compromise)`) {
+			t.Errorf("the rule says %q", got)
+		}
 	}
 }

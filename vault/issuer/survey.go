@@ -4,33 +4,58 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
 
 // survey is who has certified whom, by the certificates that one state has signed or installed. Revoked ones count, because nodes read no revocations.
 //
-// Each part is made when it is first needed, in one pass over the certificates. So a list costs as much with a thousand stolen authorities as with one,
-// and nothing without any. A survey belongs to one request, and is not safe for concurrent use.
+// Each part is made when it is first needed, in one pass over the certificates, however many authorities are stolen.
+// A survey belongs to one request, and is not safe for concurrent use.
 type survey struct {
 	state     *fsm.State
-	certified map[fsm.Fingerprint][]*fsm.Issued
-	trusted   []trust
-	traced    bool // trusted is made
+	certified map[fsm.Fingerprint][]*fsm.Issued // see certifying
+	trusted   []trust                           // see trusts
+	ended     endings                           // of all issuers; made with trusted
 }
 
-// trust is a rule or a provider, with the authorities that it believes: its own, and all below them. Each has one of its certificates.
+// trust is a rule or a provider, with the authorities that it believes: its own, and all below them.
 type trust struct {
 	fsm.ForeignAuthority
-	believed map[fsm.Fingerprint]link
-	order    []fsm.Fingerprint // from the top down
+	believed []link // from the top down, one for each key
+	keys     map[fsm.Fingerprint]bool
 }
 
-// link is a certificate for a key; DER.
+// link is a certificate for an authority's key.
 type link struct {
 	key         fsm.Fingerprint
-	certificate []byte
+	certificate []byte // DER
+	notAfter    fsm.Time
+}
+
+// endings has one revoked certificate for each authority whose key has ended: that of a theft, if there is one.
+type endings struct {
+	all []*fsm.Issued
+	at  map[fsm.Fingerprint]int
+}
+
+func endsAuthority(c *fsm.Issued, now fsm.Time) bool {
+	return c.Template == "" && c.EndsKey() && c.NotAfter.After(now)
+}
+
+func (e *endings) note(c *fsm.Issued, now fsm.Time) {
+	if !endsAuthority(c, now) {
+		return
+	}
+	if e.at == nil {
+		e.at = map[fsm.Fingerprint]int{}
+	}
+	if at, known := e.at[c.Subject]; !known {
+		e.at[c.Subject], e.all = len(e.all), append(e.all, c)
+	} else if !e.all[at].Cause.Compromise() {
+		e.all[at] = c
+	}
 }
 
 // certifying finds the certificates for a public key that have not ended.
@@ -46,21 +71,20 @@ func (v *survey) certifying(key fsm.Fingerprint) []*fsm.Issued {
 
 // trusts follows each rule and provider down to all that it believes.
 func (v *survey) trusts() []trust {
-	if v.traced {
+	if v.trusted != nil {
 		return v.trusted
 	}
-	v.traced = true
 	rules := v.state.Foreign().Authorities()
 	if len(rules) == 0 {
 		return nil
 	}
 	signed := v.signed()
 	for _, a := range rules {
-		t := trust{ForeignAuthority: a, believed: map[fsm.Fingerprint]link{}}
+		t := trust{ForeignAuthority: a, keys: map[fsm.Fingerprint]bool{}}
 		for next := linksOf(a.Certificates); len(next) > 0; next = next[1:] {
-			if _, seen := t.believed[next[0].key]; !seen {
-				t.believed[next[0].key], t.order = next[0], append(t.order, next[0].key)
-				next = append(next, signed[next[0].key]...)
+			if l := next[0]; !t.keys[l.key] && l.notAfter.After(v.state.Time()) {
+				t.keys[l.key], t.believed = true, append(t.believed, l)
+				next = append(next, signed[l.key]...)
 			}
 		}
 		v.trusted = append(v.trusted, t)
@@ -68,7 +92,7 @@ func (v *survey) trusts() []trust {
 	return v.trusted
 }
 
-// signed has for each key the authorities that it has certified.
+// signed has for each key the authorities that it has certified. On its way it notes those that have ended.
 func (v *survey) signed() map[fsm.Fingerprint][]link {
 	all, issuers := map[fsm.Fingerprint][]link{}, fsm.IssuersOf(v.state)
 	for _, one := range issuers.All() {
@@ -79,12 +103,14 @@ func (v *survey) signed() map[fsm.Fingerprint][]link {
 		}
 	}
 	for c := range issuers.Unexpired() {
+		v.ended.note(c, v.state.Time())
 		if c.Template != "" || c.Certificate == nil {
 			continue
 		}
 		if k := v.state.KeyRecord(c.Key); k != nil {
-			signer, _ := k.Version(c.Version)
-			all[fingerprint(signer)] = append(all[fingerprint(signer)], link{c.Subject, c.Certificate})
+			version, _ := k.Version(c.Version)
+			signer := fingerprint(version)
+			all[signer] = append(all[signer], link{c.Subject, c.Certificate, c.NotAfter})
 		}
 	}
 	return all
@@ -93,7 +119,7 @@ func (v *survey) signed() map[fsm.Fingerprint][]link {
 func linksOf(certificates [][]byte) (all []link) {
 	for _, der := range certificates {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			all = append(all, link{sha256.Sum256(c.RawSubjectPublicKeyInfo), der})
+			all = append(all, link{sha256.Sum256(c.RawSubjectPublicKeyInfo), der, fsm.TimeOf(c.NotAfter)})
 		}
 	}
 	return all
@@ -110,7 +136,7 @@ func fingerprint(v fsm.KeyVersion) fsm.Fingerprint {
 // admitting says by which rules and providers the holder of a key still gets into this cluster.
 func (v *survey) admitting(key fsm.Fingerprint) (all []string) {
 	for _, t := range v.trusts() {
-		if _, believed := t.believed[key]; believed {
+		if t.keys[key] {
 			all = append(all, t.danger())
 		}
 	}
@@ -124,16 +150,30 @@ func (t trust) danger() string {
 	return fmt.Sprintf("whoever has the key gets into this cluster by the rule %s, which reads no revocations (conclave pki distrust %[1]s)", t.Name)
 }
 
+// maxNamed authorities stand in the warning of one rule; the others are counted.
+const maxNamed = 5
+
 // TrustWarnings has a warning for each rule and provider, by name, that believes an authority whose key is compromised or was ended by a revocation.
-// It names the highest one. The warning outlives the destruction of that key, which takes nothing from a thief.
+// It outlives the destruction of that key, which takes nothing from a thief.
 func TrustWarnings(s *fsm.State) map[string]string {
 	v, all := &survey{state: s}, map[string]string{}
 	for _, t := range v.trusts() {
-		for _, key := range t.order {
-			if why := v.against(key); why != "" {
-				all[t.Name] = fmt.Sprintf("the authority %q %s; %s", t.believed[key].subject(), why, t.danger())
-				break
+		var parts []string
+		found := 0
+		for _, l := range t.believed {
+			why := v.against(l.key)
+			if why == "" {
+				continue
 			}
+			if found++; found <= maxNamed {
+				parts = append(parts, fmt.Sprintf("the authority %q %s", l.subject(), why))
+			}
+		}
+		if found > maxNamed {
+			parts = append(parts, fmt.Sprintf("%d more are compromised or revoked", found-maxNamed))
+		}
+		if found > 0 {
+			all[t.Name] = strings.Join(append(parts, t.danger()), "; ")
 		}
 	}
 	return all
@@ -144,9 +184,8 @@ func (v *survey) against(key fsm.Fingerprint) string {
 	if fsm.ReportedCompromised(v.state, key) {
 		return "has a key that is recorded as compromised"
 	}
-	certificates := v.certifying(key)
-	if at := slices.IndexFunc(certificates, func(c *fsm.Issued) bool { return c.Template == "" && c.EndsKey() }); at >= 0 {
-		return fmt.Sprintf("is revoked by %s (%s)", certificates[at].Key, certificates[at].Cause)
+	if at, ended := v.ended.at[key]; ended {
+		return fmt.Sprintf("is revoked by %s (%s)", v.ended.all[at].Key, v.ended.all[at].Cause)
 	}
 	return ""
 }

@@ -29,13 +29,13 @@ func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
 			urgent = append(urgent, byVersion[v.Version])
 		}
 	}
-	told := map[fsm.Fingerprint]bool{}
+	var ended endings
 	for one := range issuers.IssuedBy(i.Key, "") {
-		if told[one.Subject] {
-			continue
-		}
+		ended.note(one, i.State.Time())
+	}
+	for _, one := range ended.all {
 		if why := i.revokedInVain(one); why != "" {
-			urgent, told[one.Subject] = append(urgent, why), true
+			urgent = append(urgent, why)
 		}
 	}
 	return byVersion, urgent
@@ -70,7 +70,7 @@ func (i Issuer) stillBelieved(v fsm.KeyVersion) (believers []string, pressing bo
 // revokedInVain says who still believes an authority below, whose key has ended with this certificate: other parents, or the cluster itself. Empty: nobody here.
 // Other parents are not made to revoke, or one team's authority could end another's.
 func (i Issuer) revokedInVain(c *fsm.Issued) string {
-	if i.Record.Issues != fsm.IssuesX509 || c.Template != "" || !c.EndsKey() || !c.NotAfter.After(i.State.Time()) {
+	if i.Record.Issues != fsm.IssuesX509 || !endsAuthority(c, i.State.Time()) {
 		return ""
 	}
 	var believers []string

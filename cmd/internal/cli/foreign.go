@@ -1,8 +1,8 @@
 package cli
 
 import (
-	"context"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
@@ -223,7 +223,6 @@ func shortSums(o object) any {
 	return all
 }
 
-// warnOfRules names the rules that are listed, and let nobody in.
 // warnOfThieves follows a new rule of trust: it may stand above an authority that was stolen.
 func warnOfThieves(ctx context.Context, e *Env, c *client.Client, rule string) {
 	reply, err := c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{})

@@ -160,16 +160,14 @@ func (in *incident) yours(step, command string) {
 
 // replaceAuthority notes what ends the trust in an authority: verifiers do not see a key's state. It is left to a person, because it stops every server below.
 func (in *incident) replaceAuthority(ctx context.Context) {
-	name, parent, length := in.key.GetName(), " --parent PARENT", ""
+	name, parent, length := in.key.GetName(), " --parent PARENT", uint32(0)
 	reply, err := in.client.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
 	for _, had := range reply.GetIssuer().GetCertificates() {
-		if length = ""; had.GetPathLength() > 0 { // else the authorities below it could not be certified again
-			length = fmt.Sprintf(" --path-length %d", had.GetPathLength())
-		}
+		length = had.GetPathLength() // the latest counts, as it does for the parent
 		block, above := pem.Decode([]byte(had.GetChain()))
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
 		if err != nil || len(bytes.TrimSpace(above)) == 0 {
@@ -190,7 +188,11 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 	}
 	in.yours("check", "conclave ca show "+name+"   (do what its warnings say: a version may have more certificates)")
 	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
-	in.yours("certify", "conclave ca create "+name+parent+length+" --subject CN=NAME")
+	certify := "conclave ca create " + name + parent
+	if length > 0 { // without it the authorities below could not be certified again
+		certify += fmt.Sprintf(" --path-length %d", length)
+	}
+	in.yours("certify", certify+" --subject CN=NAME")
 }
 
 // recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.
