@@ -237,6 +237,19 @@ func (a Authority) draft(request *x509.CertificateRequest) (*x509.Certificate, e
 	return c, err
 }
 
+// installable refuses a key of this cluster that could not take the certificate: it would be valid, and of no use.
+func (a Authority) installable(s *fsm.State) error {
+	k := s.KeyRecord(a.Key)
+	if k == nil {
+		return nil
+	}
+	had, _ := fsm.IssuersOf(s).Of(a.Key).Chain(k.Primary)
+	if err := had.Stands(s); err != nil {
+		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)
+	}
+	return nil
+}
+
 // IssueAuthority signs the certificate of an authority. If the subject's key is the issuer's own, that is a root.
 func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.RequestID, a Authority) (Certificate, error) {
 	i, err := k.find(ctx, c, fsm.OpIssueCA, a.Issuer, "", func(i Issuer) error { return i.must(fsm.IssuesX509) })
@@ -248,6 +261,9 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	}
 	request, err := a.read(i.State, c)
 	if err != nil {
+		return Certificate{}, err
+	}
+	if err := a.installable(i.State); err != nil {
 		return Certificate{}, err
 	}
 	next, err := a.draft(request)

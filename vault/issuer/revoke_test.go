@@ -79,7 +79,11 @@ func TestARevokedAuthorityStaysSo(t *testing.T) {
 	if c, err := p.n1.Certificate(p.ctx, p.Admin, "root", third.SerialNumber.Text(16)); err != nil || !c.Revoked() {
 		t.Errorf("its other certificate stays good: %v", err)
 	}
-	refusedWith(t, "certified anew", p.authority("ca", issuer.Authority{Issuer: "root"}), "make another key")
+	refusedWith(t, "certified anew", p.authority("ca", issuer.Authority{Issuer: "root"}), "rotate the authority's key")
+	csr, _, err := p.n1.Request(p.ctx, p.Admin, "ca", []fsm.Label{{Name: "CN", Value: "The ca"}})
+	p.must(nil, err)
+	_, err = p.n1.IssueAuthority(p.ctx, p.Admin, vaulttest.Request(), issuer.Authority{Issuer: "root", Subject: issuer.Subject{CSR: csr}})
+	refusedWith(t, "by a request", err, "make another key")
 	_, err = p.n1.Set(p.ctx, p.Admin, vaulttest.Request(), "ca", nil, p.underRoot(first))
 	refusedWith(t, "under another root", err, "is revoked")
 }
