@@ -52,6 +52,11 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	if n, decimal := new(big.Int).SetString(order.Serial, 10); decimal {
 		return fmt.Errorf("serial %s has digits only, and some programs write decimal numbers: if it is hex write 0x%s, if it is decimal write 0x%x", order.Serial, order.Serial, n)
 	}
+	for _, i := range fsm.IssuersOf(s).All() {
+		if c := fsm.IssuersOf(s).Issued(i.Key, strings.TrimLeft(pki.SerialOf(order.Serial), "0")); c != nil && c.Template == "" && c.Certificate != nil {
+			return fmt.Errorf("serial %s is that of an authority, and a denial is of one client's certificate; to keep out all below it: conclave pki distrust %.80s", order.Serial, order.Authority)
+		}
+	}
 	known := s.Access().Identity(fsm.Who(order.Authority+"/"+order.Identity).Actor(s.ClusterID())) != nil // a provider may call somebody @kim
 	if group, is := strings.CutPrefix(order.Identity, "@"); is && !known {
 		return fmt.Errorf("%.80s is a group, and this denies one identity; forbid the group its actions: conclave deny @%.80s/%.80s ACTIONS PATH", order.Identity, order.Authority, strings.TrimPrefix(group, order.Authority+"/"))
