@@ -149,6 +149,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	}
 	byVersion, urgent := i.Warnings()
 	pb := briefIssuerToPB(i, urgent)
+	pb.TrustingRules, pb.TrustingProviders = i.TrustedBy()
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
 	for n, c := range i.Chains {
 		pb.Certificates[n].Warning = byVersion[c.Version]

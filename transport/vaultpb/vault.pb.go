@@ -14572,17 +14572,19 @@ func (x *ProvenRecord) GetPath() [][]byte {
 }
 
 type Issuer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                 // of its key
-	Issues        string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"`             // x509, ssh or jwt
-	Url           string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                   // below which verifiers get its documents; empty: it is not published
-	Certificates  []*IssuerCertificate   `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"` // of x509, one for each version of the key that has one
-	Templates     []*Template            `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
-	Version       uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`                  // of x509: that of the key by which it issues now; 0: none has a certificate
-	NotAfter      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"` // of that version's chain, or its planned deactivation if that comes first
-	Warnings      []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                 // that of the version by which it issues now, and those of stolen ones that are not revoked
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                 // of its key
+	Issues            string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"`             // x509, ssh or jwt
+	Url               string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                   // below which verifiers get its documents; empty: it is not published
+	Certificates      []*IssuerCertificate   `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"` // of x509, one for each version of the key that has one
+	Templates         []*Template            `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
+	Version           uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`                                              // of x509: that of the key by which it issues now; 0: none has a certificate
+	NotAfter          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`                             // of that version's chain, or its planned deactivation if that comes first
+	Warnings          []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                                             // that of the version by which it issues now, and those of stolen ones that are not revoked
+	TrustingRules     []string               `protobuf:"bytes,9,rep,name=trusting_rules,json=trustingRules,proto3" json:"trusting_rules,omitempty"`              // of this cluster, which let in the clients of one of its versions; not in lists
+	TrustingProviders []string               `protobuf:"bytes,10,rep,name=trusting_providers,json=trustingProviders,proto3" json:"trusting_providers,omitempty"` // whose servers this cluster believes by the word of one of its versions; not in lists
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Issuer) Reset() {
@@ -14667,6 +14669,20 @@ func (x *Issuer) GetNotAfter() *timestamppb.Timestamp {
 func (x *Issuer) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *Issuer) GetTrustingRules() []string {
+	if x != nil {
+		return x.TrustingRules
+	}
+	return nil
+}
+
+func (x *Issuer) GetTrustingProviders() []string {
+	if x != nil {
+		return x.TrustingProviders
 	}
 	return nil
 }
@@ -20987,7 +21003,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\xba\x02\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\x90\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -20996,7 +21012,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\ttemplates\x18\x05 \x03(\v2\x1b.conclave.vault.v1.TemplateR\ttemplates\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x127\n" +
 	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x1a\n" +
-	"\bwarnings\x18\b \x03(\tR\bwarnings\"\xd0\x02\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\x12%\n" +
+	"\x0etrusting_rules\x18\t \x03(\tR\rtrustingRules\x12-\n" +
+	"\x12trusting_providers\x18\n" +
+	" \x03(\tR\x11trustingProviders\"\xd0\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -141,6 +142,23 @@ func (v *survey) admitting(key fsm.Fingerprint) (all []string) {
 		}
 	}
 	return all
+}
+
+// TrustedBy names the rules and the providers of this cluster that believe a version of an authority. Its thief would get in by them.
+func (i Issuer) TrustedBy() (rules, providers []string) {
+	if i.Record.Issues != fsm.IssuesX509 {
+		return nil, nil
+	}
+	for _, t := range i.survey.trusts() {
+		switch {
+		case !slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return t.keys[fingerprint(v)] }):
+		case t.Provider != nil:
+			providers = append(providers, t.Name)
+		default:
+			rules = append(rules, t.Name)
+		}
+	}
+	return rules, providers
 }
 
 func (t trust) danger() string {

@@ -199,9 +199,20 @@ func pkiDeny(e *Env) *cobra.Command {
 
 // trustedTable shows which CAs are trusted: a second one among them gives its owner all of the rule's names.
 var trustedTable = layout{
-	append(columnsOf("name", "match", "identity"), column{"CA SHA256", shortSums}, at("denied")),
+	append(columnsOf("name", "match", "identity"), column{"CA SHA256", shortSums}, deniedColumn),
 	append(columnsOf("name", "match", "identity", "groups", "max_life", "since"), column{"SET BY", who("set_by")}, column{"CA SHA256", sums}, at("denied")),
 }
+
+// deniedColumn has the identities and the serial numbers that are denied; -o wide has why and when.
+var deniedColumn = column{"DENIED", func(o object) any {
+	denied, _ := rowsOf(o.get("denied"))
+	return joined(len(denied), func(i int) string {
+		if serial, _ := denied[i].get("serial").(string); serial != "" {
+			return "0x" + serial
+		}
+		return text(denied[i].get("identity"))
+	})
+}}
 
 // sums are the SHA-256 of an authority's certificates, as openssl x509 -fingerprint -sha256 has them but for the colons.
 func sums(o object) any {

@@ -166,6 +166,12 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
+	for _, rule := range reply.GetIssuer().GetTrustingRules() {
+		in.yours("shut out", "conclave pki distrust "+rule+"   (honest clients too, until you trust an authority that is not above the stolen key)")
+	}
+	for _, provider := range reply.GetIssuer().GetTrustingProviders() {
+		in.yours("shut out", "conclave provider remove "+provider+"   (or give it another --ca)")
+	}
 	for _, had := range reply.GetIssuer().GetCertificates() {
 		length = had.GetPathLength() // the latest counts, as it does for the parent
 		block, above := pem.Decode([]byte(had.GetChain()))
@@ -177,6 +183,10 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 		}
 		serial := own.SerialNumber.Text(16)
 		record := in.recordOf(ctx, serial, had.GetChain())
+		if own.NotAfter.Before(in.env.look().now) { // it needs no revocation, and the cluster may have forgotten who signed it
+			parent = " --parent " + cmp.Or(record.GetIssuer(), "PARENT")
+			continue
+		}
 		if record == nil {
 			in.yours("revoke", "have "+own.Issuer.String()+" revoke the serial number "+hex.EncodeToString(own.SerialNumber.Bytes()))
 			parent = " --request FILE"

@@ -204,10 +204,7 @@ func providerCommand(e *Env) *cobra.Command {
 			of := func(name string) column {
 				return column{strings.ToUpper(name), func(o object) any { p, _ := o.get("provider").(object); return p.get(name) }}
 			}
-			brief := []column{at("name"), of("issuer"), of("audience"), {"DENIED", func(o object) any {
-				denied, _ := rowsOf(o.get("denied"))
-				return joined(len(denied), func(i int) string { return text(denied[i].get("identity")) })
-			}}}
+			brief := []column{at("name"), of("issuer"), of("audience"), deniedColumn}
 			return e.showItems(message(reply.ProtoReflect()), layout{brief, append(slices.Clone(brief), of("identity_claim"), of("groups_claim"), of("require"), at("max_life"), at("since"))})
 		}),
 	})

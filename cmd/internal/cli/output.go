@@ -251,6 +251,9 @@ func lookUp(v any, path string) (any, error) {
 		return nil, noField(path, names(v))
 	case []any:
 		first, rest, deeper := strings.Cut(path, ".")
+		if len(v) == 0 {
+			return nil, noField(path, "none, for the list is empty")
+		}
 		i, err := strconv.Atoi(first)
 		if err != nil || i < 0 || i >= len(v) {
 			return nil, noField(path, fmt.Sprintf("positions 0 to %d", len(v)-1))
@@ -346,8 +349,11 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
 		return cmd.CommandPath() + " --help"
 	}
-	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
+	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class", " trust", " provider"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
 		return ""
+	}
+	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " pki deny") || strings.HasSuffix(path, " pki distrust")) {
+		return "conclave pki trusted"
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
