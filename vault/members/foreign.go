@@ -3,8 +3,10 @@ package members
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -52,10 +54,8 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	if n, decimal := new(big.Int).SetString(order.Serial, 10); decimal {
 		return fmt.Errorf("serial %s has digits only, and some programs write decimal numbers: if it is hex write 0x%s, if it is decimal write 0x%x", order.Serial, order.Serial, n)
 	}
-	for _, i := range fsm.IssuersOf(s).All() {
-		if c := fsm.IssuersOf(s).Issued(i.Key, strings.TrimLeft(pki.SerialOf(order.Serial), "0")); c != nil && c.Template == "" && c.Certificate != nil {
-			return fmt.Errorf("serial %s is that of an authority, and a denial is of one client's certificate; to keep out all below it: conclave pki distrust %.80s", order.Serial, order.Authority)
-		}
+	if ofAuthority(s, order) {
+		return fmt.Errorf("serial %s is that of an authority, and a denial is of one client's certificate; to keep out all below it: conclave pki distrust %.80s", order.Serial, order.Authority)
 	}
 	known := s.Access().Identity(fsm.Who(order.Authority+"/"+order.Identity).Actor(s.ClusterID())) != nil // a provider may call somebody @kim
 	if group, is := strings.CutPrefix(order.Identity, "@"); is && !known {
@@ -65,6 +65,31 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 		return foreign.CanName(*a, order.Identity)
 	}
 	return nil
+}
+
+// ofAuthority reports whether the serial number is that of an authority's certificate that the cluster has. A short one may be a client's as well: each issuer counts for itself.
+func ofAuthority(s *fsm.State, order fsm.DenyForeign) bool {
+	const unique = 16 // hex digits: 64 random bits
+	serial, issuers := pki.SerialOf(order.Serial), fsm.IssuersOf(s)
+	if len(serial) < unique {
+		return false
+	}
+	var known [][]byte
+	if a := s.Foreign().Authority(order.Authority); a != nil {
+		known = append(known, a.Certificates...)
+	}
+	for _, i := range issuers.All() {
+		if c := issuers.Issued(i.Key, strings.TrimLeft(serial, "0")); c != nil && c.Template == "" {
+			known = append(known, c.Certificate)
+		}
+		for _, chain := range i.Chains {
+			known = append(known, chain.Certificates...)
+		}
+	}
+	return slices.ContainsFunc(known, func(der []byte) bool {
+		c, err := x509.ParseCertificate(der)
+		return err == nil && pki.Serial(c) == serial
+	})
 }
 
 // Trusted lists the foreign authorities by name, with the state that has them.
