@@ -137,7 +137,7 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	case hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilyCipher:
 		in.yours("rewrap", "conclave rewrap "+name+" --reason TEXT --in FILE --out FILE")
 	case in.key.GetIssues() == string(fsm.IssuesSSH):
-		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   (on every machine that trusts it)")
+		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   # on every machine that trusts it")
 	case in.key.GetIssues() == string(fsm.IssuesJWT):
 		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
 	case hsm.Algorithm(in.key.GetAlgorithm()).Asymmetric():
@@ -167,10 +167,10 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
 	for _, rule := range reply.GetIssuer().GetTrustingRules() {
-		in.yours("shut out", "conclave pki distrust "+rule+"   (honest clients too, until you trust an authority that is not above the stolen key)")
+		in.yours("shut out", "conclave pki distrust "+rule+"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
 	}
 	for _, provider := range reply.GetIssuer().GetTrustingProviders() {
-		in.yours("shut out", "conclave provider remove "+provider+"   (or give it another --ca)")
+		in.yours("shut out", "conclave provider remove "+provider+"   # or give it another --ca")
 	}
 	for _, had := range reply.GetIssuer().GetCertificates() {
 		length = had.GetPathLength() // the latest counts, as it does for the parent
@@ -196,7 +196,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
 		}
 	}
-	in.yours("check", "conclave ca show "+name+"   (do what its warnings say: a version may have more certificates)")
+	in.yours("check", "conclave ca show "+name+"   # do what its warnings say: a version may have more certificates")
 	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
 	certify := "conclave ca create " + name + parent
 	if length > 0 { // without it the authorities below could not be certified again
