@@ -215,7 +215,7 @@ type Identity struct {
 	Issuer string   `cbor:"3,keyasint,omitempty"`
 	Groups []string `cbor:"4,keyasint,omitempty"` // as his provider said at his last login: for questions about him, never for a right
 	Called string   `cbor:"5,keyasint,omitempty"` // what his provider called him then: a denial of that name is his, too
-	Denied []Denial `cbor:"6,keyasint,omitempty"` // of a provider that was removed, for its return
+	Denied []Denial `cbor:"6,keyasint,omitempty"` // of an authority or a provider that was removed, for its return
 }
 
 // KeyState per version, NIST SP 800-57 Part 1 Rev. 5 §7.

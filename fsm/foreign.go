@@ -268,7 +268,7 @@ func (a ForeignAuthority) check() error {
 	return nil
 }
 
-// DistrustAuthority forgets an authority and its rule. The certificates that it denied stay denied under the other rules of the same company.
+// DistrustAuthority forgets an authority and its rule. Its denials count again if it returns, and those of certificates stay under the other rules of the same company.
 type DistrustAuthority struct {
 	Name   string `cbor:"1,keyasint,omitempty"`
 	Reason string `cbor:"2,keyasint,omitempty"`
@@ -300,7 +300,7 @@ func (c DistrustAuthority) apply(x *execution) error {
 	}
 	x.restrict(foreignSubject(a.Name))
 	a.bequeath(x)
-	if name := x.state.Access().Identity(ActorOf(x.state.cluster.ID, RoleForeign, a.Name)); a.Provider != nil {
+	if name := x.state.Access().Identity(ActorOf(x.state.cluster.ID, RoleForeign, a.Name)); name != nil {
 		kept := *name
 		kept.Denied = a.Denied
 		x.state.identities.Set(kept.ID, &kept)

@@ -219,7 +219,7 @@ func (c *Client) TrustAuthority(ctx context.Context, in *vaultpb.TrustAuthorityR
 	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Cluster_TrustAuthority_FullMethodName, in, opts)
 }
 
-// DistrustAuthority forgets one, with its denials. No node answers its clients any more when that is acknowledged.
+// DistrustAuthority forgets one; its denials count again if it returns. No node answers its clients any more when that is acknowledged.
 func (c *Client) DistrustAuthority(ctx context.Context, in *vaultpb.DistrustAuthorityRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
 	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Cluster_DistrustAuthority_FullMethodName, in, opts)
 }

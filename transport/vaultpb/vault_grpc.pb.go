@@ -1580,7 +1580,7 @@ type ClusterClient interface {
 	// TrustAuthority records an authority that is not the cluster's, and the rule that makes identities of the names in its certificates. One of the same name
 	// is replaced, and its clients' connections end.
 	TrustAuthority(ctx context.Context, in *TrustAuthorityRequest, opts ...grpc.CallOption) (*OrderReply, error)
-	// DistrustAuthority forgets one, with its denials. No node answers its clients any more when that is acknowledged.
+	// DistrustAuthority forgets one; its denials count again if it returns. No node answers its clients any more when that is acknowledged.
 	DistrustAuthority(ctx context.Context, in *DistrustAuthorityRequest, opts ...grpc.CallOption) (*OrderReply, error)
 	// DenyForeign refuses one certificate, or one identity, of a trusted authority, or ends that.
 	DenyForeign(ctx context.Context, in *DenyForeignRequest, opts ...grpc.CallOption) (*OrderReply, error)
@@ -1858,7 +1858,7 @@ type ClusterServer interface {
 	// TrustAuthority records an authority that is not the cluster's, and the rule that makes identities of the names in its certificates. One of the same name
 	// is replaced, and its clients' connections end.
 	TrustAuthority(context.Context, *TrustAuthorityRequest) (*OrderReply, error)
-	// DistrustAuthority forgets one, with its denials. No node answers its clients any more when that is acknowledged.
+	// DistrustAuthority forgets one; its denials count again if it returns. No node answers its clients any more when that is acknowledged.
 	DistrustAuthority(context.Context, *DistrustAuthorityRequest) (*OrderReply, error)
 	// DenyForeign refuses one certificate, or one identity, of a trusted authority, or ends that.
 	DenyForeign(context.Context, *DenyForeignRequest) (*OrderReply, error)

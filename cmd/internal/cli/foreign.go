@@ -167,7 +167,7 @@ func pkiDistrust(e *Env) *cobra.Command {
 		Use: "distrust NAME", Short: "Stop accepting the certificates of another authority", Args: cobra.ExactArgs(1),
 		Long: `When this returns, no node answers the authority's clients any more. Grants and labels may still name them, so the name is given again only with --returning.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if err := e.confirm(cmd.Context(), "Every client of authority "+args[0]+" is shut out at once. Unless it is a provider, who is denied is forgotten: deny them again if you trust it again."); err != nil {
+			if err := e.confirm(cmd.Context(), "Every client of authority "+args[0]+" is shut out at once."); err != nil {
 				return err
 			}
 			req.Name, req.RequestId = args[0], e.flags.requestID
