@@ -240,7 +240,11 @@ func warnOfThieves(ctx context.Context, e *Env, c *client.Client, rule string) {
 	if err != nil { // the rule is made all the same
 		e.say("warning: it is not known whether %s believes a stolen authority: %v", rule, err)
 	}
-	warnOfRules(e, slices.DeleteFunc(reply.GetItems(), func(a *vaultpb.ForeignAuthority) bool { return a.GetName() != rule }), "")
+	for _, a := range reply.GetItems() {
+		if a.GetName() == rule && a.GetWarning() != "" {
+			e.say("warning: %s", a.GetWarning())
+		}
+	}
 }
 
 // warnOfRules says what is against rules of trust. The remedy is the command that sets one again.
