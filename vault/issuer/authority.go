@@ -237,7 +237,7 @@ func (a Authority) draft(request *x509.CertificateRequest) (*x509.Certificate, e
 	return c, err
 }
 
-// installable refuses a key of this cluster that could not take the certificate: it would be valid, and of no use.
+// installable refuses a key of this cluster whose chain is revoked. It could not install a new certificate, which would stay valid and unused.
 func (a Authority) installable(s *fsm.State) error {
 	k := s.KeyRecord(a.Key)
 	if k == nil {

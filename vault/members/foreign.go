@@ -67,7 +67,8 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	return nil
 }
 
-// ofAuthority reports whether the serial number is that of an authority's certificate that the cluster has. A short one may be a client's as well: each issuer counts for itself.
+// ofAuthority reports whether the serial number is that of an authority's certificate that the cluster has.
+// Short numbers do not count, because another issuer may have given the same one to a client.
 func ofAuthority(s *fsm.State, order fsm.DenyForeign) bool {
 	const unique = 16 // hex digits: 64 random bits
 	serial, issuers := pki.SerialOf(order.Serial), fsm.IssuersOf(s)
