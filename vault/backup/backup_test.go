@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -170,11 +171,29 @@ func TestWithoutALeader(t *testing.T) {
 
 // TestNothingInClear: whoever has the file reads no name.
 func TestNothingInClear(t *testing.T) {
-	_, file, _ := saved(t)
-	for _, secret := range []string{"payments/eu", vaulttest.Administrator + "\"", "key.create"} {
+	c, file, _ := saved(t)
+	content, err := mustOpen(t, file).Content(c.BackupKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log []byte
+	for event, err := range content.Events() {
+		if err != nil {
+			t.Fatal(err)
+		}
+		log = append(log, event...)
+	}
+	for _, secret := range []string{"payments/eu", "administrator/" + vaulttest.Administrator, "key.create"} {
+		if !bytes.Contains(log, []byte(secret)) {
+			t.Errorf("%q is not in the log, so the search for it shows nothing", secret)
+		}
 		if bytes.Contains(file, []byte(secret)) {
 			t.Errorf("%q stands in the file", secret)
 		}
+	}
+	// With both quotation marks: one random id in 4096 ends in this name.
+	if name := strconv.Quote(vaulttest.Administrator); bytes.Contains(file, []byte(name)) {
+		t.Errorf("%s stands in the manifest", name)
 	}
 	archive, err := zip.NewReader(bytes.NewReader(file), int64(len(file)))
 	if err != nil {
