@@ -232,12 +232,21 @@ func TestNewCustodians(t *testing.T) {
 
 var paperLine = regexp.MustCompile(`(?m)^ +\d+  ((?:[a-z]+ ){7}[a-z]+)$`)
 
+// mistyped is a line with another check word. Any other mistake passes the check of a line once in 2048 times.
+func mistyped(line string) string {
+	cut := strings.LastIndex(line, " ")
+	if line[cut:] == " zoo" {
+		return line[:cut] + " act"
+	}
+	return line[:cut] + " zoo"
+}
+
 func (o *sitter) losesAllButPaper() {
 	b := manual(o.t, "paper.md")
 	o.runs(b.next("custodian paper", "alice", "bob")...).opens().answers(yesOrNo, "yes")
 	paper := paperLine.FindAllStringSubmatch(o.answers("press Enter: ", ""), -1)
 	types := func() {
-		o.answers("Line 1: ", paper[1][1])
+		o.answers("Line 1: ", mistyped(paper[0][1]))
 		o.sees("line 1 does not check")
 		for i, line := range paper {
 			o.answers(fmt.Sprintf("Line %d: ", i+1), regexp.MustCompile(`([a-z]{4})[a-z]+`).ReplaceAllString(line[1], "$1"))

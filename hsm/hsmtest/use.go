@@ -182,7 +182,7 @@ func testRecoverable(t *testing.T, open Factory) {
 	}
 	in := hsm.SignInput{Scheme: hsm.SchemeECDSASHA256Recoverable, Message: []byte("m")}
 	ids := make(map[byte]bool)
-	for range 16 { // of keys: half of them have an odd nonce point
+	for keys := 0; keys < 16 || len(ids) < 2 && keys < 64; keys++ { // half of them have an odd nonce point
 		k := r.generate(t, hsm.ECDSASecp256k1)
 		signature, err := r.open(t, k).Sign(t.Context(), in)
 		if err != nil || len(signature) != 65 {
@@ -199,7 +199,7 @@ func testRecoverable(t *testing.T, open Factory) {
 		}
 	}
 	if len(ids) < 2 {
-		t.Errorf("all of 16 keys sign with the recovery id in %v", ids)
+		t.Errorf("all of 64 keys sign with the recovery id in %v", ids)
 	}
 }
 

@@ -262,7 +262,7 @@ func TestFaultsOfPagesFailTheTest(t *testing.T) {
 		b.t = r
 	})
 	contains(t, r.failures, "inline script", "inline style", "TrustedHTML", "Uncaught TypeError", "planted error")
-	if strings.Contains(r.failures, "404") {
+	if strings.Contains(r.failures, "status of 404") {
 		t.Errorf("a status counts as a fault: %s", r.failures)
 	}
 }

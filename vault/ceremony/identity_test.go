@@ -107,7 +107,7 @@ func TestIdentityFileRoundTrip(t *testing.T) {
 func needsPassphrase(t *testing.T, path string) {
 	t.Helper()
 	content, err := os.ReadFile(path)
-	if err != nil || bytes.Contains(content, []byte("alice")) || bytes.Contains(content, []byte("AGE-SECRET-KEY")) {
+	if err != nil || bytes.Contains(content, []byte(`"alice"`)) || bytes.Contains(content, []byte("AGE-SECRET-KEY")) {
 		t.Fatalf("the file shows what it holds: %v", err)
 	}
 	cancelled := errors.New("cancelled")

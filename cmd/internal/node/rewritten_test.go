@@ -18,6 +18,7 @@ import (
 )
 
 // rewrittenFSM is fed by a disk on which somebody has put one text in place of another, of the same length, throughout raft's log.
+// A short text would be found in signatures and shares too.
 type rewrittenFSM struct {
 	raft.BatchingFSM
 	from, to string
@@ -67,20 +68,20 @@ func (w *world) givesNoVerdict(id fsm.NodeID, key fsm.KeyName) {
 func TestARewrittenDiskGetsNoLease(t *testing.T) {
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
-		w.create(first, "pay", hsm.Ed25519)
+		w.create(first, "payments", hsm.Ed25519)
 		w.kill("n1")
-		w.rewriteAll("n1", "pay", "lie")
+		w.rewriteAll("n1", "payments", "lie-told")
 		n1 := w.restart("n1")
 		w.within(time.Minute, "n1 has applied the log and says what it is", func() bool { return errors.Is(n1.replica.Differs(), replica.ErrOutvoted) })
-		if _, there := n1.replica.State().Key("lie"); !there {
+		if _, there := n1.replica.State().Key("lie-told"); !there {
 			t.Fatal("the state of n1 was not rewritten")
 		}
 		w.never(10*time.Second, "n1 has a lease", func() bool { return n1.cluster.Leases.Current().Valid() })
 		if status := w.statusOf("n1"); !strings.Contains(status.Error, replica.ErrOutvoted.Error()) {
 			t.Errorf("its status says: %q", status.Error)
 		}
-		w.givesNoVerdict("n1", "lie")
-		if len(w.leased()) != 2 || !w.signs(w.leader(), "pay") {
+		w.givesNoVerdict("n1", "lie-told")
+		if len(w.leased()) != 2 || !w.signs(w.leader(), "payments") {
 			t.Errorf("the others do not serve: only %v have leases", w.leased())
 		}
 
@@ -92,8 +93,8 @@ func TestARewrittenDiskGetsNoLease(t *testing.T) {
 		})
 		w.within(10*time.Second, "the leases of its predecessor have run out", func() bool { return len(w.leased()) == 0 })
 		w.never(10*time.Second, "somebody is given a lease", func() bool { return len(w.leased()) > 0 })
-		w.givesNoVerdict("n1", "lie")
-		w.givesNoVerdict("n3", "pay")
+		w.givesNoVerdict("n1", "lie-told")
+		w.givesNoVerdict("n3", "payments")
 		w.restart("n2")
 		w.within(time.Minute, "n2 and n3 serve without n1", func() bool {
 			return len(w.leased()) == 2 && !n1.cluster.Leases.Current().Valid() && !n1.cluster.IsLeader()
