@@ -2,7 +2,6 @@ package acme_test
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -15,15 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/interop/rig"
 )
 
-func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return fmt.Sprint(l.Addr().(*net.TCPAddr).Port)
-}
-
 func says(t *testing.T, got, want string) {
 	t.Helper()
 	if !strings.Contains(got, want) {
@@ -33,7 +23,7 @@ func says(t *testing.T, got, want string) {
 
 // TestCertbot plays the page. A proxy stands for the network: in it, port 80 of one name is certbot's, and every other name is somebody else's.
 func TestCertbot(t *testing.T) {
-	c, port, challenges := rig.Start(t), freePort(t), freePort(t)
+	c, port, challenges := rig.Start(t), fmt.Sprint(rig.Port(t)), fmt.Sprint(rig.Port(t))
 	program := filepath.Join(rig.Root(), ".cache", "interop", "conclave-acme")
 	if out, err := exec.Command("go", "build", "-C", filepath.Join(rig.Root(), "cmd", "conclave-acme"), "-o", program).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

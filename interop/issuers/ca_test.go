@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -30,15 +29,6 @@ func says(t *testing.T, text string, all ...string) {
 	}
 }
 
-func vacantAddress(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func awaitLine(t *testing.T, c *rig.Cluster, file, text string) {
 	t.Helper()
 	rig.Eventually(t, text, func() error {
@@ -54,7 +44,7 @@ type website struct {
 }
 
 func startNginx(t *testing.T, c *rig.Cluster, server string) website {
-	w := website{address: vacantAddress(t)}
+	w := website{address: fmt.Sprint("127.0.0.1:", rig.Port(t))}
 	server = strings.NewReplacer("443", w.address, "/etc/nginx", c.Dir, "}", "return 200;\n}").Replace(server)
 	paths := ""
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
@@ -100,7 +90,7 @@ func (w website) renews(t *testing.T) {
 
 func TestThePageOnAuthorities(t *testing.T) {
 	c := rig.Start(t)
-	relay := vacantAddress(t)
+	relay := fmt.Sprint("127.0.0.1:", rig.Port(t))
 	// Certificates of a minute, so that renewals come by themselves.
 	page := c.Page(t, "ca.md", "pki.example.com", relay, "--listen :80", "--listen "+relay, "--life 30d", "--life 60s", "nginx -s reload", "nginx -e stderr -c '$PWD'/nginx.conf -s reload")
 	page.Next("ca create")

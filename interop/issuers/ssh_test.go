@@ -2,7 +2,6 @@ package issuers
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -54,12 +53,7 @@ func TestThePageOnSSHCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(etc) })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	_ = l.Close()
+	port := rig.Port(t)
 	const asBob, mine = " --cert bob.crt --key bob.key", " --public-key .ssh/id_ed25519.pub"
 	ssh := fmt.Sprintf("ssh -F .ssh/config -p %d -o HostName=127.0.0.1 -o HostKeyAlias=web1.example.com -o BatchMode=yes -o StrictHostKeyChecking=yes -i .ssh/id_ed25519 ", port)
 	login := ssh + "bob@web1.example.com echo it works"

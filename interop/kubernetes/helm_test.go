@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -236,10 +235,7 @@ wait $alice`
 func TestTheChartRuns(t *testing.T) {
 	t.Parallel()
 	r, s := &release{kubelet: newKubelet(t)}, rig.NewShell(t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	r.api = free.Addr().String()
-	must(t, free.Close())
+	r.api = fmt.Sprint("127.0.0.1:", rig.Port(t))
 	testdata, err := filepath.Abs("testdata")
 	must(t, err)
 	s.Run(t, fmt.Sprintf(`export KUBE=%s KUBE_ID=%s REAL_HELM=%s PATH="%s:%[1]s/bin:$PATH"`, r.dir, r.id, rig.Tool(t, "helm"), testdata))

@@ -2,7 +2,6 @@ package pkcs11
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -98,12 +97,7 @@ func startServer(t *testing.T, c *rig.Cluster) server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	_ = l.Close()
+	port := rig.Port(t)
 	uid, gid, as := os.Getuid(), os.Getgid(), ""
 	if uid == 0 { // as root it would want a user and a folder of its own on this machine
 		uid, gid, as = 65534, 65534, "setpriv --reuid 65534 --regid 65534 --clear-groups"

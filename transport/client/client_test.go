@@ -137,7 +137,7 @@ func TestLoadFiles(t *testing.T) {
 
 func TestAClosedClientRefuses(t *testing.T) {
 	home := found(t)
-	c := connect(home, nil, closedAddress(t))
+	c := connect(home, nil, closed)
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -156,7 +156,7 @@ func TestTheMostInformativeKindIsReported(t *testing.T) {
 
 func TestUnreachableNodesAreNamed(t *testing.T) {
 	home := found(t)
-	a, b := closedAddress(t), closedAddress(t)
+	a, b := closed, closedToo
 	c := connect(home, func(cfg *client.Config) { cfg.Timeout = time.Second }, a, b)
 	_, err := c.Status(t.Context(), &vaultpb.StatusRequest{})
 	if kind.ExitCode(err) != kind.ExitUnavailable || !strings.Contains(err.Error(), a) || !strings.Contains(err.Error(), b) ||

@@ -120,12 +120,5 @@ func listen(t *testing.T, address string) net.Listener {
 	}
 }
 
-// closedAddress is an address on which nobody listens.
-func closedAddress(t *testing.T) string {
-	t.Helper()
-	l := listen(t, "127.0.0.1:0")
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return l.Addr().String()
-}
+// Nobody listens at these addresses. A port that the kernel chose, and that was closed again, may go to another test.
+const closed, closedToo = "127.0.0.1:1", "127.0.0.1:2"

@@ -58,7 +58,7 @@ func (w *watched) serve(t *testing.T, home *transporttest.Cluster) string {
 func TestWatchGoesOnWhereItWas(t *testing.T) {
 	home := found(t)
 	n1, n2 := &watched{some: 3, end: kind.New(kind.Unavailable, "no lease", nil)}, &watched{some: 2}
-	c := connect(home, nil, n1.serve(t, home), closedAddress(t), n2.serve(t, home))
+	c := connect(home, nil, n1.serve(t, home), closed, n2.serve(t, home))
 	var leaves []uint64
 	for reply, err := range c.Watch(t.Context(), &vaultpb.WatchRequest{FromNow: true}) {
 		if err != nil {
@@ -89,7 +89,7 @@ func TestWatchEnds(t *testing.T) {
 		t.Errorf("%v after %d tries: nothing can mend it", err, len(denied.asked))
 	}
 	short := func(c *client.Config) { c.Timeout = 300 * time.Millisecond }
-	if err := last(connect(home, short, closedAddress(t)), t.Context()); kind.Of(err) != kind.Unavailable {
+	if err := last(connect(home, short, closed), t.Context()); kind.Of(err) != kind.Unavailable {
 		t.Errorf("nobody there: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -133,10 +133,9 @@ func TestWatchAtItsDeadline(t *testing.T) {
 	}
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	address := closedAddress(t)
-	for _, err = range connect(home, nil, address).Watch(short, &vaultpb.WatchRequest{}) {
+	for _, err = range connect(home, nil, closed).Watch(short, &vaultpb.WatchRequest{}) {
 	}
-	if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), address) {
+	if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), closed) {
 		t.Errorf("nobody was there: %v", err)
 	}
 	mute := func(c *client.Config) { c.Timeout = 50 * time.Millisecond }
