@@ -212,3 +212,19 @@ func TestOneWarningHidesNoOther(t *testing.T) {
 		}
 	}
 }
+
+// TestAWarningNamesFiveAuthorities and counts the others.
+func TestAWarningNamesFiveAuthorities(t *testing.T) {
+	p := newPKI(t)
+	p.trustRoot()
+	for stolen := 1; stolen <= 7; stolen++ {
+		name := fsm.KeyName(fmt.Sprintf("ca-%d", stolen))
+		p.must(nil, p.authority(name, issuer.Authority{Issuer: "root"}))
+		p.Propose(fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"})
+		got := issuer.TrustWarnings(p.Node("n1").Control.State())["corp"]
+		counts := strings.Contains(got, fmt.Sprintf("; %d more ", stolen-5))
+		if strings.Count(got, "the authority ") != min(stolen, 5) || counts != (stolen > 5) || !strings.Contains(got, "conclave pki distrust corp") {
+			t.Errorf("with %d stolen: %s", stolen, got)
+		}
+	}
+}
