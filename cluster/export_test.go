@@ -46,3 +46,6 @@ func (n *Node) Configured(id NodeID) string {
 	}
 	return ""
 }
+
+// RaftConns is how many connections the node has admitted for raft.
+func (n *Node) RaftConns() int { return len(n.port.raftConns()) }

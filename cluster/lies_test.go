@@ -275,6 +275,12 @@ func TestAMembersOldestConnectionsEnd(t *testing.T) {
 		if err := open[i].HandshakeContext(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		// A client's handshake ends before the server's. The first must be known to be the oldest.
+		for end := time.Now().Add(patience); s.RaftConns() == 0; time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatal("the connection is not admitted")
+			}
+		}
 	}
 	if err := open[0].SetReadDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)

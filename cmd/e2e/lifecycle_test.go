@@ -16,10 +16,11 @@ func classesAndDates(t *testing.T, c *devCluster) {
 	size := who.field(t, "log_size", "status")
 	who.ok(t, "class", "create", "cards", "--from", "standard", "--rotate-every", "90d", "--originator-period", "1y", "--recipient-period", "3y", "--algorithm", "aes-256-gcm")
 	who.exits(t, 2, "key", "create", "life/pan", "--algorithm", "ed25519", "--class", "cards")
+	who.ok(t, "key", "create", "life/later", "--algorithm", "aes-256-gcm", "--activate-at", time.Now().Add(time.Hour).UTC().Format(time.RFC3339))
+	wantState(t, who, "life/later", "pre-active")
+	who.exits(t, 8, "encrypt", "life/later", "--in", file(t, []byte("x")))
 	at := time.Now().Add(3 * time.Second).UTC().Format(time.RFC3339Nano)
 	who.ok(t, "key", "create", "life/pan", "--algorithm", "aes-256-gcm", "--class", "cards", "--activate-at", at, "--description", "card numbers", "--link", "replaces=life/a", "--label", "team=cards")
-	wantState(t, who, "life/pan", "pre-active")
-	who.exits(t, 8, "encrypt", "life/pan", "--in", file(t, []byte("x")))
 	err := patiently(20*time.Second, func() error {
 		if o := who.run(t, "encrypt", "life/pan", "--in", file(t, []byte("x"))); o.code != 0 {
 			return errors.New(o.errors)

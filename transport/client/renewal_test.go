@@ -26,7 +26,7 @@ func TestAProgramOutlivesItsCertificate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first := home.Issue(fsm.RoleUser, "app", 2*time.Second, time.Hour)
+	first := home.Issue(fsm.RoleUser, "app", 5*time.Second, time.Hour)
 	transporttest.Files(t, first, at("app.crt"), at("app.key"))
 	write("ca.crt", home.CA())
 	cfg := client.Config{Addresses: home.Addresses()}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -48,31 +49,33 @@ func TestStart(t *testing.T) {
 
 // TestReach: a node without a lease is waited for by nobody, one with a lease by whoever restricts, and both catch up.
 func TestReach(t *testing.T) {
-	c := vaulttest.Start(t, "n1", "n2")
-	c.Down("n2")
-	create(t, c, "k")
-	if err := sign(t, c, "n2"); err == nil {
-		t.Error("a node that is down signs")
-	}
-	c.Up("n2")
-	if err := sign(t, c, "n2"); err != nil {
-		t.Errorf("it came back: %v", err)
-	}
-	c.Freeze("n2")
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	id := vaulttest.Request()
-	var pending *control.PendingError
-	if err := suspend(ctx, c, id); !errors.As(err, &pending) || len(pending.Pending) != 1 || pending.Pending[0] != "n2" {
-		t.Errorf("a restriction while n2 holds a lease: %v", err)
-	}
-	c.Up("n2")
-	if err := suspend(t.Context(), c, id); err != nil {
-		t.Errorf("the same request: %v", err)
-	}
-	if err := sign(t, c, "n2"); err == nil {
-		t.Error("a suspended key signs")
-	}
+	synctest.Test(t, func(t *testing.T) { // so that only the frozen node uses up the deadline, never a busy machine
+		c := vaulttest.Start(t, "n1", "n2")
+		c.Down("n2")
+		create(t, c, "k")
+		if err := sign(t, c, "n2"); err == nil {
+			t.Error("a node that is down signs")
+		}
+		c.Up("n2")
+		if err := sign(t, c, "n2"); err != nil {
+			t.Errorf("it came back: %v", err)
+		}
+		c.Freeze("n2")
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		id := vaulttest.Request()
+		var pending *control.PendingError
+		if err := suspend(ctx, c, id); !errors.As(err, &pending) || len(pending.Pending) != 1 || pending.Pending[0] != "n2" {
+			t.Errorf("a restriction while n2 holds a lease: %v", err)
+		}
+		c.Up("n2")
+		if err := suspend(t.Context(), c, id); err != nil {
+			t.Errorf("the same request: %v", err)
+		}
+		if err := sign(t, c, "n2"); err == nil {
+			t.Error("a suspended key signs")
+		}
+	})
 }
 
 func BenchmarkStart(b *testing.B) {
