@@ -41,7 +41,7 @@ const (
 )
 
 // check refuses a key that could not do what it is made for, or that somebody could copy.
-func (kind Issues) check(c CreateKey, public bool) error {
+func (kind Issues) check(c CreateKey, from origin) error {
 	algorithms := []string{"ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096"}
 	switch kind {
 	case "":
@@ -55,8 +55,11 @@ func (kind Issues) check(c CreateKey, public bool) error {
 	if !slices.Contains(algorithms, c.Algorithm) {
 		return invalid("a key for %s issues no %s; take one of %s", clip(c.Algorithm), kind, strings.Join(algorithms, ", "))
 	}
-	if public || c.Material.Exportable {
-		return invalid("a key that issues has its private half here, and is never exportable")
+	if from.elsewhere() {
+		return invalid("a key that issues is never imported, because whoever has a copy could issue outside the log; make a new one, and have the old authority certify it (conclave ca create --request)")
+	}
+	if c.Material.Exportable {
+		return invalid("a key that issues is never exportable")
 	}
 	return nil
 }

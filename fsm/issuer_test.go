@@ -90,6 +90,10 @@ func TestAKeyThatIssuesSignsNothingElse(t *testing.T) {
 	}
 	next := issuingKey("next", fsm.IssuesX509)
 	s.turnsDown(changed(next, func(c *fsm.CreateKey) { c.Material.Exportable = true }), fsm.CodeInvalid, "never exportable")
+	for _, kind := range []fsm.Issues{fsm.IssuesX509, fsm.IssuesSSH, fsm.IssuesJWT} { // who had a copy could issue without templates and log
+		s.turnsDown(fsm.ImportKey{Key: issuingKey("next", kind), ImportKey: "n1/" + uuid("import key")}, fsm.CodeInvalid, "never imported")
+		s.turnsDown(fsm.ImportPublicKey{Key: issuingKey("next", kind)}, fsm.CodeInvalid, "never imported")
+	}
 	s.turnsDown(changed(next, func(c *fsm.CreateKey) { c.Algorithm = "ed25519" }), fsm.CodeInvalid, "issues no x509")
 	s.turnsDown(issuingKey("next", "pgp"), fsm.CodeInvalid, "x509, ssh or jwt")
 	for _, c := range []fsm.Command{fsm.SetIssuer{Key: "plain"}, fsm.SetTemplate{Key: "plain"}, fsm.DeleteTemplate{Key: "plain"}, fsm.RevokeIssued{Key: "plain"}, fsm.Issue{Issued: fsm.Issued{Key: "plain"}}, fsm.IssueCA{Issued: fsm.Issued{Key: "plain"}}} {

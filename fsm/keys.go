@@ -43,7 +43,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 	if c.Class == "" {
 		c.Class = ClassStandard
 	}
-	if err := c.check(x, from.public); err != nil {
+	if err := c.check(x, from); err != nil {
 		return err
 	}
 	if from.elsewhere() {
@@ -107,7 +107,7 @@ func (c CreateKey) concerns(_ *State, r *Resource) {
 	}
 }
 
-func (c CreateKey) check(x *execution, public bool) error {
+func (c CreateKey) check(x *execution, from origin) error {
 	if err := validUUID("key id", string(c.ID)); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (c CreateKey) check(x *execution, public bool) error {
 	if err := c.checkDates(x); err != nil {
 		return err
 	}
-	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, public)); err != nil {
+	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, from)); err != nil {
 		return err
 	}
 	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
@@ -143,7 +143,7 @@ func (c CreateKey) check(x *execution, public bool) error {
 	if err := x.state.CountKeys().room(); err != nil {
 		return err
 	}
-	if err := c.Material.check(x, c.Algorithm, c.Class, public); err != nil || c.Name.Own() { // the cluster's own keys are used by whoever can
+	if err := c.Material.check(x, c.Algorithm, c.Class, from.public); err != nil || c.Name.Own() { // the cluster's own keys are used by whoever can
 		return err
 	}
 	return x.usableEverywhere(c.Algorithm, c.Class)
