@@ -253,7 +253,7 @@ func (n *Node) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoverTime)
 	defer cancel()
-	if _, err := n.ask(ctx, change{kind: stepDown}.start); err != nil {
+	if err := n.StepDown(ctx); err != nil {
 		n.log.Debug("leadership was not handed over", "err", err)
 	}
 }

@@ -18,7 +18,7 @@
 //	a kind of object   a field of State and a row of kinds, both in state.go
 //	a rule for use     permit.go (State.Permit in epoch.go adds the holds after a restore); if it looks at more than the key and its class, also what vault/guard compares before it remembers an answer (decisions.go)
 //	an approval        its operation in the action's row, and x.demand or x.need before the command changes anything (approvals.go). The request follows by itself
-//	a limit            limits.go
+//	a limit            a constant beside the command that enforces it; limits.go has the general ones
 //
 // What may not be touched, because it is stored or signed: numbers of fields, of commands, of kinds and of codes, once they were given; the form of an Event
 // (event.go), of which the lifecycle log has the hashes; and every message under a domain (canonical.go).

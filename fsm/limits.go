@@ -50,7 +50,7 @@ const (
 	// MaxAllRequests bounds them for all actors together: 3300 writes a second, sustained, and about 0.6 GB.
 	MaxAllRequests = 2_000_000
 
-	// MaxJoinTokenLife and MaxCertificateLife (the CA/Browser Forum's 398 days) have a minute of grace, because the proposer
+	// MaxJoinTokenLife and MaxCertificateLife (the CA/Browser Forum's 398 days) have clockGrace more, because the proposer
 	// reads its own clock and the leader stamps with another.
 	MaxJoinTokenLife   = 24*time.Hour + clockGrace
 	MaxCertificateLife = 398*24*time.Hour + clockGrace

@@ -155,10 +155,5 @@ type WrappedKey struct {
 	MAC     []byte // 32 bytes
 }
 
-// Limits of what is accepted from outside before any cryptography is done.
-const (
-	MaxBlob = 4096 // the largest wrapped PKCS#8 here (RSA-4096) needs 2384
-	// MaxPublicKey: an ML-DSA-87 public key has 2592 bytes, its SubjectPublicKeyInfo 2614. A state machine that keeps public keys needs the
-	// same limit.
-	MaxPublicKey = 3072
-)
+// MaxBlob bounds a wrapped key, in bytes, before any cryptography is done. The largest wrapped PKCS#8 here (RSA-4096) needs 2384.
+const MaxBlob = 4096

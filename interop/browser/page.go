@@ -21,7 +21,6 @@ import (
 const (
 	Tab       = kb.Tab
 	Enter     = kb.Enter
-	Space     = " "
 	Escape    = kb.Escape
 	ArrowUp   = kb.ArrowUp
 	ArrowDown = kb.ArrowDown
