@@ -25,14 +25,16 @@ import (
 //
 // The checksum is no authentication, the tag is. It tells a damaged file from a wrong PIN, which the tag alone cannot.
 const (
-	magic           = "CNCLVSFT"
 	formatVersion   = 1
 	kdfArgon2id     = 1
 	aeadAES256GCM   = 1
 	saltSize        = 16 // RFC 9106 §3.1
-	headerSize      = len(magic) + 2 + 1 + 4 + 4 + 1 + saltSize + 1 + 4
+	headerSize      = len(Magic) + 2 + 1 + 4 + 4 + 1 + saltSize + 1 + 4
 	maxKeystoreSize = headerSize + maxContents + 64 + sha256.Size
 )
+
+// Magic is what a keystore begins with.
+const Magic = "CNCLVSFT"
 
 // header is what must be known of a file before it can be opened.
 type header struct {
@@ -42,7 +44,7 @@ type header struct {
 
 func (h header) encode(sealedSize int) []byte {
 	b := make([]byte, 0, headerSize)
-	b = append(b, magic...)
+	b = append(b, Magic...)
 	b = binary.BigEndian.AppendUint16(b, formatVersion)
 	b = append(b, kdfArgon2id)
 	b = binary.BigEndian.AppendUint32(b, h.cost.Time)
@@ -76,7 +78,7 @@ func parseKeystore(file []byte) (header, []byte, error) {
 func parseHeader(s *cryptobyte.String) (h header, size uint32, err error) {
 	var mark []byte
 	var version uint16
-	if !s.ReadBytes(&mark, len(magic)) || string(mark) != magic || !s.ReadUint16(&version) {
+	if !s.ReadBytes(&mark, len(Magic)) || string(mark) != Magic || !s.ReadUint16(&version) {
 		return h, 0, fmt.Errorf("%w: not a keystore", hsm.ErrTokenDamaged)
 	}
 	if version != formatVersion {

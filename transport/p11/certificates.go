@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 const (
@@ -67,24 +67,7 @@ func readCertificateFile(path string) ([]*x509.Certificate, error) {
 	if len(text) > maxCertificateFile {
 		return nil, fmt.Errorf("it is larger than %d bytes; keep one chain in each file", maxCertificateFile)
 	}
-	return parseCertificates(text)
-}
-
-func parseCertificates(text []byte) (all []*x509.Certificate, err error) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, c)
-	}
-	if len(all) == 0 {
-		return nil, errors.New("it has no certificate in PEM; convert DER with `openssl x509 -inform der`")
-	}
-	return all, nil
+	return textfile.Certificates(text)
 }
 
 // certificateObjects gives each version its certificate, with the label and id of its keys, and adds their issuers, from which Java builds the chain.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -181,7 +182,7 @@ func TestCertificates(t *testing.T) {
 			t.Errorf("object %d is not the certificate of %s until %v", object, want.Subject, want.NotAfter)
 		}
 	}
-	w.says("empty.pem", "no certificate")
+	w.says("empty.pem", "no PEM certificate")
 	w.says("huge.pem", "larger than")
 	w.says("pipe.pem", "no regular file")
 
@@ -196,9 +197,9 @@ func FuzzCertificatesNeverPanic(f *testing.F) {
 	key := vaulttest.NewKey(f)
 	f.Add(issue(f, "k", key.Public(), nil, key, 0, 1).Raw)
 	f.Fuzz(func(_ *testing.T, der []byte) {
-		_, _ = parseCertificates(der)
+		_, _ = textfile.Certificates(der)
 		_, _ = newVersion("k", nil, string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
-		if all, err := parseCertificates(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})); err == nil {
+		if all, err := textfile.Certificates(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})); err == nil {
 			certificateObjects([]*version{{info: all[0].RawSubjectPublicKeyInfo}}, all, time.Now())
 		}
 	})

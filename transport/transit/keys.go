@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // catalog answers the requests that make and change keys.
@@ -401,12 +402,12 @@ func (r catalog) material() (wrapped, public []byte) {
 		r.refuse("Conclave does not derive keys as Vault does, so it could not read this key's ciphertexts: decrypt them there, and encrypt them here")
 	}
 	if text := r.text("public_key"); r.text("ciphertext") == "" && text != "" {
-		block, _ := pem.Decode([]byte(text))
-		if block == nil || block.Type != "PUBLIC KEY" {
+		blocks, _ := textfile.PEM([]byte(text))
+		if len(blocks) != 1 || blocks[0].Type != "PUBLIC KEY" {
 			r.refuse("public_key is PEM of the type PUBLIC KEY")
 			return nil, nil
 		}
-		return nil, block.Bytes
+		return nil, blocks[0].Bytes
 	}
 	return r.needed("ciphertext"), nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // authority answers the requests of the PKI engine. Its mount is an issuer's name, and a role is a template.
@@ -86,10 +87,9 @@ func (r authority) strict() error {
 	return r.err
 }
 
-func blocksOf(text string) (all []*pem.Block) {
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		all = append(all, block)
-	}
+// blocksOf has none for a damaged text.
+func blocksOf(text string) []*pem.Block {
+	all, _ := textfile.PEM([]byte(text))
 	return all
 }
 

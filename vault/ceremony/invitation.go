@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Contact is where a custodian's program finds a cluster. It decides nothing: shares go only where rosters say.
@@ -83,8 +84,8 @@ func (v Invitation) check() error {
 
 // ParseInvitation reads one, whatever mail has put around it. ErrIdentity.
 func ParseInvitation(file []byte) (v Invitation, err error) {
-	block, _ := pem.Decode(file[:min(len(file), MaxInvitation)])
-	if block == nil || block.Type != invitationType || json.Unmarshal(block.Bytes, &v) != nil {
+	block, err := textfile.First(file[:min(len(file), MaxInvitation)])
+	if err != nil || block.Type != invitationType || json.Unmarshal(block.Bytes, &v) != nil {
 		return v, fmt.Errorf("%w: it is no invitation, or not all of one; ask for the file that \"conclave ceremony invite\" made", ErrIdentity)
 	}
 	return v, v.check()

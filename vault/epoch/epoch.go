@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Errors of requests and answers.
@@ -91,8 +92,8 @@ func read(kind string, text []byte, v any) error {
 	if len(text) > MaxFile {
 		return fmt.Errorf("%d bytes, at most %d", len(text), MaxFile)
 	}
-	block, _ := pem.Decode(text)
-	if block == nil || block.Type != kind {
+	block, err := textfile.First(text)
+	if err != nil || block.Type != kind {
 		return fmt.Errorf("it has no %s", kind)
 	}
 	if err := decoding.Unmarshal(block.Bytes, v); err != nil {

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 const (
@@ -136,11 +137,17 @@ func (sub Subject) read(s *fsm.State, c policy.Principal) (*x509.CertificateRequ
 }
 
 func readCSR(text string) (*x509.CertificateRequest, error) {
-	block, _ := pem.Decode([]byte(text))
-	if len(text) > maxPEM || block == nil || !strings.HasSuffix(block.Type, "CERTIFICATE REQUEST") {
+	blocks, err := readBlocks(text)
+	if err != nil {
+		return nil, err
+	}
+	if len(blocks) == 0 || !strings.HasSuffix(blocks[0].Type, "CERTIFICATE REQUEST") {
 		return nil, invalid("this is no request for a certificate in PEM; make one with: openssl req -new")
 	}
-	r, err := x509.ParseCertificateRequest(block.Bytes)
+	if len(blocks) > 1 {
+		return nil, invalid("give one request, and no more: the text has %d PEM blocks", len(blocks))
+	}
+	r, err := x509.ParseCertificateRequest(blocks[0].Bytes)
 	if err != nil {
 		return nil, invalid("the request for a certificate cannot be read: %w", err)
 	}
@@ -333,9 +340,24 @@ func certificatePEM(der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
+func readBlocks(text string) ([]*pem.Block, error) {
+	if len(text) > maxPEM {
+		return nil, invalid("the text has more than %d bytes", maxPEM)
+	}
+	blocks, err := textfile.PEM([]byte(text))
+	if err != nil {
+		return nil, invalid("%w", err)
+	}
+	return blocks, nil
+}
+
 // readPEM parses certificates, at least one.
 func readPEM(text string) (all []*x509.Certificate, err error) {
-	for block, rest := pem.Decode([]byte(text)); block != nil && len(text) <= maxPEM; block, rest = pem.Decode(rest) {
+	blocks, err := readBlocks(text)
+	if err != nil {
+		return nil, err
+	}
+	for _, block := range blocks {
 		if block.Type != "CERTIFICATE" {
 			return nil, invalid("give certificates only, and no %.40q", block.Type)
 		}
@@ -346,7 +368,7 @@ func readPEM(text string) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, invalid("there is no certificate in PEM, or the text has more than %d bytes", maxPEM)
+		return nil, invalid("there is no certificate in PEM")
 	}
 	return all, nil
 }
@@ -360,6 +382,11 @@ func readX509(i Issuer, text string) (fsm.Issued, error) {
 	all, err := readPEM(text)
 	if err != nil {
 		return fsm.Issued{}, err
+	}
+	for n, above := range all[1:] { // a server's file has its chain too
+		if !bytes.Equal(above.RawSubject, all[n].RawIssuer) || !above.IsCA {
+			return fsm.Issued{}, invalid("certificate %d (%.200q) has not issued the one before it; give certificates one at a time, each alone or before its chain", n+2, above.Subject)
+		}
 	}
 	c := all[0]
 	for _, chain := range i.Chains {

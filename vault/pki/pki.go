@@ -10,7 +10,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/hex"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"math/big"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Lifetimes. What a node shows renews by itself, long before its end.
@@ -228,19 +228,9 @@ type Trusted []*x509.Certificate
 
 // ParseTrusted reads a file of PEM certificates.
 func ParseTrusted(text []byte) (Trusted, error) {
-	var all Trusted
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("pki: %w", err)
-		}
-		all = append(all, c)
-	}
-	if len(all) == 0 {
-		return nil, errors.New("pki: there is no PEM certificate")
+	all, err := textfile.Certificates(text)
+	if err != nil {
+		return nil, fmt.Errorf("pki: %w", err)
 	}
 	return all, nil
 }

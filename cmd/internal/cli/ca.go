@@ -17,10 +17,17 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // maxPEM bounds a request, a certificate or a chain that is read from a file.
 const maxPEM = 128 << 10
+
+// readText reads such a file as UTF-8, in whatever form it was saved. DER stays as it is.
+func readText(e *Env, path, instead string) ([]byte, error) {
+	file, err := e.readInput(path, maxPEM, instead)
+	return textfile.Unmarked(file), err
+}
 
 func caCommand(e *Env) *cobra.Command {
 	c := &cobra.Command{
@@ -259,7 +266,7 @@ var (
 func caInstall(e *Env) *cobra.Command {
 	var file string
 	c := ofIssuer(e, "install NAME", "Give an authority the certificate that was signed elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		chain, err := e.readInput(file, maxPEM, "give certificates only")
+		chain, err := readText(e, file, "give certificates only")
 		if err != nil {
 			return err
 		}
@@ -278,7 +285,7 @@ func caSignAuthority(e *Env) *cobra.Command {
 	var csr, out string
 	var subject func() error
 	c := ofIssuer(e, "sign-authority NAME", "Sign the certificate of an authority that is kept elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		text, err := e.readInput(csr, maxPEM, "give one request")
+		text, err := readText(e, csr, "give one request")
 		if err = cmp.Or(err, subject(), canWrite(out)); err != nil {
 			return err
 		}

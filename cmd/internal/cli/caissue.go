@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -127,7 +128,7 @@ func caSign(e *Env) *cobra.Command {
 	var csr, out string
 	c := ofIssuer(e, "sign NAME", "Sign a certificate for a request from anywhere, or for a key of the cluster", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if csr != "" {
-			text, err := e.readInput(csr, maxPEM, "give one request")
+			text, err := readText(e, csr, "give one request")
 			if err != nil {
 				return err
 			}
@@ -332,14 +333,11 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	case !h.renew:
 		return nil, badArgument(file+" exists already and is not overwritten", "--renew, or another --out")
 	}
-	block, above := pem.Decode(text)
-	if block == nil {
-		return nil, badArgument(file+" holds no certificate, and is not overwritten", "another --out")
-	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
+	shown, err := textfile.Certificates(text)
 	if err != nil {
-		return nil, badArgument(file+" holds no certificate, and is not overwritten", "another --out")
+		return nil, badArgument(fmt.Sprintf("%s holds no certificate, and is not overwritten: %v", file, err), "another --out")
 	}
+	leaf := shown[0]
 	// The cluster forgets a revocation some days after the certificate's end. Without this note cron would then have a stolen key certified again.
 	serial, note := leaf.SerialNumber.Text(16), h.prefix+".revoked"
 	if noted, err := os.ReadFile(note); err == nil {
@@ -362,7 +360,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	case had.GetWarning() != "": // an authority above it is revoked or compromised
 		return nil, nil
 	}
-	if shown, _ := pem.Decode(above); shown != nil && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(pem.EncodeToMemory(shown))) {
+	if len(shown) > 1 && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(certificatePEM(shown[1].Raw))) {
 		return nil, nil // the authority has another certificate now, and this one may be revoked
 	}
 	lacks := func(name string) bool {
@@ -382,7 +380,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
 	text, err := os.ReadFile(h.prefix + ".key")
 	defer clear(text)
-	block, _ := pem.Decode(text)
+	block, _ := textfile.First(text)
 	if block == nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
@@ -407,7 +405,7 @@ func (h *holding) request(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	block, _ := pem.Decode(text)
+	block, _ := textfile.First(text)
 	block = cmp.Or(block, &pem.Block{})
 	defer clear(block.Bytes)
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)

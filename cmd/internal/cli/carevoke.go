@@ -67,7 +67,7 @@ func caRevoke(e *Env) *cobra.Command {
 		}
 		if req.RequestId, req.Name = e.flags.requestID, args[0]; file == "" {
 			req.Serial = args[1]
-		} else if text, err := e.readInput(file, maxPEM, "give one certificate"); err != nil {
+		} else if text, err := readText(e, file, "give one certificate"); err != nil {
 			return err
 		} else if req.Certificate = string(text); strings.Contains(req.GetCertificate(), "PRIVATE KEY") {
 			return badArgument(file+" holds a private key, which is not sent", "the file with the certificate alone")

@@ -24,7 +24,7 @@ func caSSH(e *Env) *cobra.Command {
 	req := &vaultpb.IssueSSHRequest{}
 	var file, out string
 	c := ofIssuer(e, "ssh NAME", "Get an SSH certificate for a user's or a host's public key", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		text, err := e.readInput(file, maxPEM, "give one public key")
+		text, err := readText(e, file, "give one public key")
 		if err != nil {
 			return err
 		}

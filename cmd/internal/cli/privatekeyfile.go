@@ -15,6 +15,8 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 	casn1 "golang.org/x/crypto/cryptobyte/asn1"
 	"golang.org/x/crypto/ssh"
+
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // pkcs8Advice is what helps where a private key is not read.
@@ -51,34 +53,24 @@ func readMaterial(e *Env, path string) ([]byte, error) {
 
 // privateBlock finds the private key among the PEM blocks of a file: parameters (openssl ecparam -genkey) and certificates (openssl pkcs12 -nodes) may stand
 // beside it. nil: the file is no PEM.
-func privateBlock(file []byte) (private *pem.Block, err error) {
-	other := ""
-	for rest := unmarked(file); ; {
-		var block *pem.Block
-		switch block, rest = pem.Decode(rest); {
-		case block == nil && private == nil && other != "":
-			return nil, badArgument(fmt.Sprintf("a PEM block %q is no private key", other), pkcs8Advice)
-		case block == nil:
-			return private, nil
-		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
-			other = block.Type
-		case private != nil:
-			clear(private.Bytes)
-			clear(block.Bytes)
-			return nil, badArgument("the file has more than one private key", "a file with the one that is meant")
-		default:
-			private = block
+func privateBlock(file []byte) (*pem.Block, error) {
+	blocks, err := textfile.PEM(file)
+	if err != nil {
+		return nil, badArgument(err.Error(), "")
+	}
+	keys := slices.DeleteFunc(slices.Clone(blocks), func(b *pem.Block) bool { return !strings.HasSuffix(b.Type, "PRIVATE KEY") })
+	switch {
+	case len(blocks) == 0:
+		return nil, nil
+	case len(keys) == 0:
+		return nil, badArgument(fmt.Sprintf("a PEM block %q is no private key", blocks[len(blocks)-1].Type), pkcs8Advice)
+	case len(keys) > 1:
+		for _, key := range keys {
+			clear(key.Bytes)
 		}
+		return nil, badArgument("the file has more than one private key", "a file with the one that is meant")
 	}
-}
-
-// unmarked is a text without the byte order mark that Windows' programs put before it. PowerShell's redirection makes it UTF-16 besides, which for PEM
-// is a zero beside every byte.
-func unmarked(file []byte) []byte {
-	if text, ok := bytes.CutPrefix(file, []byte("\xff\xfe")); ok {
-		return bytes.ReplaceAll(text, []byte{0}, nil)
-	}
-	return bytes.TrimPrefix(file, []byte("\xef\xbb\xbf"))
+	return keys[0], nil
 }
 
 // pkcs8Of takes a private key out of its PEM block.

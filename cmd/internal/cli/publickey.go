@@ -4,7 +4,6 @@ import (
 	"crypto/elliptic"
 	"crypto/x509"
 	"encoding/asn1"
-	"encoding/pem"
 	"errors"
 	"fmt"
 
@@ -14,6 +13,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // maxPublicKeyFile bounds a file with a public key: the largest there is has a few KiB in PEM.
@@ -29,7 +29,7 @@ func readPublicKey(e *Env, path, whose string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	spki, err := publicKeyOf(unmarked(file))
+	spki, err := publicKeyOf(textfile.Unmarked(file))
 	if err != nil {
 		return nil, badArgument(whose+" public key: "+err.Error(), publicKeyAdvice)
 	}
@@ -37,16 +37,20 @@ func readPublicKey(e *Env, path, whose string) ([]byte, error) {
 }
 
 func publicKeyOf(file []byte) ([]byte, error) {
-	block, rest := pem.Decode(file)
-	if block == nil {
+	blocks, err := textfile.PEM(file)
+	if err != nil {
+		return nil, err
+	}
+	if len(blocks) == 0 {
 		if key, _, _, _, err := ssh.ParseAuthorizedKey(file); err == nil {
 			return publicKeyOfSSH(key)
 		}
 		return subjectPublicKey(file)
 	}
-	if next, _ := pem.Decode(rest); next != nil {
+	if len(blocks) > 1 {
 		return nil, errors.New("the file has more in it than one key")
 	}
+	block := blocks[0]
 	switch block.Type {
 	case "PUBLIC KEY":
 		return subjectPublicKey(block.Bytes)

@@ -16,6 +16,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -96,12 +98,25 @@ func holdsSecret(path string) bool {
 		return false
 	}
 	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, 64))
+	start, _ := io.ReadAll(io.LimitReader(f, 128)) // 64 characters, also in UTF-16
+	head := textfile.Unmarked(start)
+	defer clear(start)
 	defer clear(head)
+	head = head[:min(len(head), 64)]
 	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
-	return backup || warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED"}, func(mark string) bool {
+	return backup || privateDER(head) || warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED", soft.Magic}, func(mark string) bool {
 		return bytes.Contains(head, []byte(mark))
 	})
+}
+
+// privateDER reports whether a file begins like a private key in PKCS #8, PKCS #1 or SEC 1: a sequence whose first member is the version 0 or 1.
+// No certificate, request or signature begins so.
+func privateDER(head []byte) bool {
+	if len(head) < 8 || head[0] != 0x30 || head[1] > 0x82 {
+		return false
+	}
+	first := head[2+max(0, int(head[1])-0x80):]
+	return first[0] == 2 && first[1] == 1 && first[2] <= 1
 }
 
 // sameFile reports whether two paths lead to one file, which need not be there yet.

@@ -3,7 +3,6 @@ package cli
 import (
 	"crypto/sha256"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"os"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -76,7 +76,7 @@ func clientKeyHash(path string) ([]byte, error) {
 	if err != nil {
 		return nil, badArgument("--bind-to: "+err.Error(), "")
 	}
-	if block, _ := pem.Decode(text); block != nil {
+	if block, err := textfile.First(text); err == nil {
 		key := block.Bytes
 		if c, err := x509.ParseCertificate(key); err == nil {
 			key = c.RawSubjectPublicKeyInfo

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -26,7 +26,7 @@ func (p PIN) Read() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the token's PIN: %w", err)
 	}
-	pin = bytes.TrimRight(pin, "\r\n")
+	pin = textfile.Secret(pin)
 	if len(pin) < minPIN || len(pin) > maxPIN {
 		clear(pin)
 		return nil, fmt.Errorf("the token's PIN has %d bytes; %d to %d are needed", len(pin), minPIN, maxPIN)

@@ -19,6 +19,7 @@ var contents = map[string]struct{ text, pin string }{
 	"a PIN":             {"1234", "1234"},
 	"a line":            {"1234\n", "1234"},
 	"a Windows line":    {"1234\r\n", "1234"},
+	"Notepad's mark":    {"\ufeff1234\r\n", "1234"},
 	"spaces":            {" 12 34 \n", " 12 34 "},
 	"the shortest":      {"abcd", "abcd"},
 	"too short":         {"abc\n", ""},

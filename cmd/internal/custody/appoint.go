@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -41,8 +42,8 @@ type Candidate struct {
 
 // ReadCandidate reads what "conclave pki request" wrote.
 func ReadCandidate(text []byte) (Candidate, error) {
-	block, _ := pem.Decode(text)
-	if block == nil || block.Type != "CERTIFICATE REQUEST" {
+	block, err := textfile.First(text)
+	if err != nil || block.Type != "CERTIFICATE REQUEST" {
 		return Candidate{}, errors.New("it is no certificate request: the new administrator makes one with: conclave pki request")
 	}
 	r, err := pki.ParseRequest(block.Bytes)

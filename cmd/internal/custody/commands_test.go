@@ -203,7 +203,7 @@ func TestAPassphraseIsChanged(t *testing.T) {
 	path, weak, first, second := filepath.Join(dir, "alice.id"), filepath.Join(dir, "weak"), filepath.Join(dir, "first"), filepath.Join(dir, "second")
 	writeFile(t, weak, "alice\n", 0o600)
 	writeFile(t, first, "correct horse battery staple\n", 0o600)
-	writeFile(t, second, "velvet orbit candle mustard\n", 0o600)
+	writeFile(t, second, "\ufeffvelvet orbit candle mustard\r\n\r\n", 0o600)
 	made := e.must("custodian", "new", "--name", "alice", "--out", path)
 	for _, refused := range [][]string{{path}, {path, "--new-passphrase-file", weak}} {
 		if err := e.run(append([]string{"custodian", "passphrase"}, refused...)...); !isUsage(err) {
@@ -215,6 +215,7 @@ func TestAPassphraseIsChanged(t *testing.T) {
 	if err := e.run("custodian", "show", path, "--passphrase-file", first); !errors.Is(err, ceremony.ErrPassphrase) {
 		t.Errorf("the former passphrase: %v", err)
 	}
+	writeFile(t, second, "velvet orbit candle mustard", 0o600) // the words alone, without what an editor had added
 	if shown := e.must("custodian", "show", path, "--passphrase-file", second); shown["card"] != made["card"] || shown["encrypted"] != true {
 		t.Errorf("%v", shown)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -220,13 +221,13 @@ func (f *passphraseFlags) register(cmd *cobra.Command) {
 
 func (f *passphraseFlags) given() bool { return f.file != "" || f.fd != noDescriptor }
 
-// read returns the passphrase of the flags. One line break at its end is not part of it. The caller wipes it.
+// read returns the passphrase of the flags. Line ends after it are not part of it. The caller wipes it.
 func (f *passphraseFlags) read() ([]byte, error) {
 	content, err := f.content()
 	if err != nil {
 		return nil, fmt.Errorf("reading the passphrase: %w", err)
 	}
-	phrase := bytes.TrimSuffix(bytes.TrimSuffix(content, []byte("\n")), []byte("\r"))
+	phrase := textfile.Secret(content)
 	if len(phrase) == 0 {
 		return nil, badUsage("the passphrase is empty")
 	}

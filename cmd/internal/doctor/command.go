@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Command is `conclave doctor`.
@@ -111,12 +111,11 @@ func (c *checkup) node(ctx context.Context) []Result {
 
 // firstCertificate is the first of a PEM file.
 func firstCertificate(text []byte) (*x509.Certificate, error) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			return x509.ParseCertificate(block.Bytes)
-		}
+	all, err := textfile.Certificates(text)
+	if err != nil {
+		return nil, err
 	}
-	return nil, errors.New("no PEM certificate is in it")
+	return all[0], nil
 }
 
 // Status of a check.

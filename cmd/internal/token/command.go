@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -70,7 +71,7 @@ func initCommand() *cobra.Command {
 func readSOPIN(file string) ([]byte, error) {
 	if file != "" {
 		b, err := wholefile.ReadPrivate(file, maxSOPIN)
-		return bytes.TrimRight(b, "\r\n"), err
+		return textfile.Secret(b), err
 	}
 	fd := int(os.Stdin.Fd())
 	if !term.IsTerminal(fd) {

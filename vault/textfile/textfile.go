@@ -1,0 +1,117 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/binary"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+const (
+	mark     = "\ufeff"   // the byte order mark in UTF-8
+	wideMark = "\xff\xfe" // and in UTF-16 as Windows writes it
+	begin    = "-----BEGIN"
+	end      = "-----END"
+)
+
+// Unmarked returns a copy of a file in UTF-8, without a byte order mark at its start. A file without a mark is copied as it is.
+func Unmarked(file []byte) []byte {
+	wide, is := bytes.CutPrefix(file, []byte(wideMark))
+	if !is || len(wide)%2 != 0 {
+		return bytes.Clone(bytes.TrimPrefix(file, []byte(mark)))
+	}
+	text := make([]byte, 0, len(wide)/2*3) // never grows, so no part of a secret stays behind
+	for ; len(wide) > 0; wide = wide[2:] {
+		c := rune(binary.LittleEndian.Uint16(wide))
+		if utf16.IsSurrogate(c) && len(wide) >= 4 {
+			wide = wide[2:]
+			c = utf16.DecodeRune(c, rune(binary.LittleEndian.Uint16(wide)))
+		}
+		text = utf8.AppendRune(text, c)
+	}
+	return text
+}
+
+// Secret returns the PIN or passphrase in a file as somebody would type it: unmarked, and without line ends after it. Spaces count. It wipes file.
+func Secret(file []byte) []byte {
+	defer clear(file)
+	return bytes.TrimRight(Unmarked(file), "\r\n")
+}
+
+// PEM returns all blocks of a file (RFC 7468), none if it has none. Text between blocks is ignored. A block that cannot be read is an error, and is never skipped.
+func PEM(file []byte) (all []*pem.Block, err error) {
+	text := Unmarked(file)
+	defer clear(text)
+	parts := bytes.Split(text, []byte(begin))
+	whole := !bytes.Contains(parts[0], []byte(end)) // an END too many is of a block that has lost its BEGIN
+	for _, part := range parts[1:] {
+		block := decode(part)
+		if whole = whole && block != nil; !whole {
+			break
+		}
+		all, whole = append(all, block), bytes.Count(part, []byte(end)) == 1
+	}
+	if whole {
+		return all, nil
+	}
+	for _, block := range all {
+		clear(block.Bytes)
+	}
+	return nil, fmt.Errorf("PEM block %d is damaged or cut off; copy it again, with its BEGIN and END lines", len(all)+1)
+}
+
+// decode reads what follows one "-----BEGIN"; nil if that is no block.
+func decode(part []byte) *pem.Block {
+	text := append(make([]byte, 0, len(begin)+len(part)+1), begin...)
+	for line := range bytes.Lines(part) {
+		if len(text) > len(begin) {
+			line = bytes.TrimLeft(line, " \t")
+		}
+		text = append(text, bytes.TrimSuffix(line, []byte(mark))...) // that of the next file, after cat
+	}
+	defer clear(text)
+	block, _ := pem.Decode(text)
+	return block
+}
+
+// First returns the first block of a file. It is an error if there is none, or if any is damaged.
+func First(file []byte) (*pem.Block, error) {
+	all, err := PEM(file)
+	if err == nil && len(all) == 0 {
+		err = errors.New("there is no PEM block")
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, other := range all[1:] {
+		clear(other.Bytes)
+	}
+	return all[0], nil
+}
+
+// Certificates returns the certificates of a PEM file, at least one. Blocks of other types are ignored.
+func Certificates(file []byte) (all []*x509.Certificate, err error) {
+	blocks, err := PEM(file)
+	if err != nil {
+		return nil, err
+	}
+	for _, block := range blocks {
+		if block.Type != "CERTIFICATE" {
+			clear(block.Bytes)
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %d cannot be read: %w", len(all)+1, err)
+		}
+		all = append(all, c)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("there is no PEM certificate; convert DER with: openssl x509 -inform der")
+	}
+	return all, nil
+}
