@@ -99,14 +99,19 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 			return nil, invalid("version %d of %s is called %s, and keeps that name; for another one rotate the key first", chain.Version, i.Key, was.chain[0].Subject)
 		}
 	}
-	issuers := fsm.IssuersOf(i.State)
+	issuers, signers := fsm.IssuersOf(i.State), []fsm.KeyName{i.Key} // a new root has signed its own certificate, and is not listed yet
+	for _, other := range issuers.All() {
+		if other.Key != i.Key {
+			signers = append(signers, other.Key)
+		}
+	}
 	for _, c := range all {
 		chain.Certificates, chain.NotAfter = append(chain.Certificates, c.Raw), min(chain.NotAfter, fsm.TimeOf(c.NotAfter))
 		if c.NotBefore.After(begins) {
 			begins = c.NotBefore
 		}
-		for _, other := range issuers.All() {
-			if above := issuers.Issued(other.Key, c.SerialNumber.Text(16)); above != nil && (above.Certificate == nil || bytes.Equal(above.Certificate, c.Raw)) {
+		for _, signer := range signers {
+			if above := issuers.Issued(signer, c.SerialNumber.Text(16)); above != nil && (above.Certificate == nil || bytes.Equal(above.Certificate, c.Raw)) {
 				chain.Above = append(chain.Above, above.ID())
 			}
 		}

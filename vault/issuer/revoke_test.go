@@ -88,6 +88,22 @@ func TestARevokedAuthorityStaysSo(t *testing.T) {
 	refusedWith(t, "under another root", err, "is revoked")
 }
 
+// TestARevokedRootIssuesNoMore, and says so. That holds for its first certificate too, which is older than the root's record.
+func TestARevokedRootIssuesNoMore(t *testing.T) {
+	p := newPKI(t)
+	leaf, err := p.issue("dns:www.example.com")
+	p.must(nil, err)
+	_, err = p.n1.Revoke(p.ctx, p.Admin, vaulttest.Request(), issuer.Revocation{Issuer: "root", Certificate: leaf.Chain[strings.LastIndex(leaf.Chain, "-----BEGIN"):]})
+	p.must(nil, err)
+	_, err = p.n1.IssueAuthority(p.ctx, p.Admin, vaulttest.Request(), issuer.Authority{Issuer: "root", Subject: p.csr(x509.CertificateRequest{Subject: pkix.Name{CommonName: "Next"}})})
+	refusedWith(t, "another intermediate", err, "is revoked")
+	root, err := p.n1.Get(p.ctx, p.Admin, "root")
+	p.must(nil, err)
+	if _, urgent := root.Warnings(); !strings.Contains(strings.Join(urgent, "\n"), "version 1 of root is revoked") {
+		t.Errorf("the warnings are %q", urgent)
+	}
+}
+
 // TestAnotherRootIsNoOfficersChoice: it has no name constraints, and whoever fetches the root would trust it.
 func TestAnotherRootIsNoOfficersChoice(t *testing.T) {
 	p := newPKI(t)
