@@ -26,7 +26,7 @@ func (x *execution) expire() {
 	purpose := about.purpose(x.state)
 	for _, c := range x.state.ceremonies {
 		if c.Purpose == purpose && c.open() && c.expired(x.state.now) {
-			c.abort(x, "expired at "+stamp(c.ExpiresAt))
+			c.lapse(x, "expired at "+stamp(c.ExpiresAt))
 		}
 	}
 }
@@ -142,16 +142,25 @@ func (x *execution) abortCeremonies(purpose Purpose, match func(Ceremony) bool, 
 	of := x.result.Ceremony
 	for _, c := range x.state.ceremonies {
 		if c.Purpose == purpose && c.open() && match(c) {
-			c.abort(x, reason)
+			c.lapse(x, reason)
 		}
 	}
 	x.result.Ceremony = of
 }
 
-func (c Ceremony) abort(x *execution, reason string) {
+// Lapsed stands in a ceremony's step for who took it, if nobody chose it: the ceremony's time was over, or something else ended it.
+const Lapsed = "(the cluster)"
+
+// abort ends a ceremony on the word of the entry's actor.
+func (c Ceremony) abort(x *execution, reason string) { c.abortAs(x, "", reason) }
+
+// lapse ends one as a consequence. The entry's actor may know nothing of it.
+func (c Ceremony) lapse(x *execution, reason string) { c.abortAs(x, Lapsed, reason) }
+
+func (c Ceremony) abortAs(x *execution, who, reason string) {
 	c.Reason = reason
 	c.undo(x)
-	c.note(x, "", abortCeremony, "purpose="+string(c.Purpose), PhaseAborted)
+	c.note(x, who, abortCeremony, "purpose="+string(c.Purpose), PhaseAborted)
 }
 
 // inPhase finds an open ceremony by id and insists on what it is and where it stands.

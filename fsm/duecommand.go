@@ -151,6 +151,6 @@ func (d Due) expireCeremony(x *execution) error {
 	if !ok || !c.open() || c.ExpiresAt != d.At || !c.expired(x.state.now) {
 		return notDue(d)
 	}
-	c.abort(x, "expired at "+stamp(c.ExpiresAt))
+	c.lapse(x, "expired at "+stamp(c.ExpiresAt))
 	return nil
 }

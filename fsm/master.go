@@ -115,7 +115,7 @@ func (c Ceremony) putInForce(x *execution) {
 	action := Action("master.activate")
 	switch c.Purpose {
 	case PurposeCustodians:
-		action, m.Undone, m.Copied = "master.reshare", before.Undone, before.Copied
+		action, m.Copied = "master.reshare", before.Copied
 		if r := m.Rotation; r != nil && r.Retired == 0 { // the backup that retires the former master must open with these shares
 			next := *r
 			next.Last, m.Rotation = x.index, &next
@@ -129,6 +129,9 @@ func (c Ceremony) putInForce(x *execution) {
 	c.note(x, "", endCeremony, "", PhaseDone)
 	c.Roster.activate(x)
 	x.abortCeremonies(PurposeUnseal, func(Ceremony) bool { return true }, "new shares came into force")
+	if c.Purpose == PurposeCustodians { // only now: the new roster has aborted other changes, which may have dealt shares
+		m.Undone = x.state.master.Undone
+	}
 	x.state.master, x.state.cluster.MasterGeneration = m, deal.Generation
 	c.dropOtherDeals(x)
 	x.emit(Event{Action: action, Subject: clusterSubject, SubjectID: string(c.ID), Detail: fmt.Sprintf("generation=%d transcript=%x", deal.Generation, deal.Transcript)})

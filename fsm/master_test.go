@@ -415,6 +415,29 @@ func TestSharesOfAnAbortedChangeAreNotForgotten(t *testing.T) {
 	}
 }
 
+// TestSharesOfADisplacedChangeAreNotForgotten: the change that wins ends the other, whose shares are out already. Its last custodian has not chosen that.
+func TestSharesOfADisplacedChangeAreNotForgotten(t *testing.T) {
+	s := openCluster(t)
+	winner := s.change(false, 2, "ada", "bo")
+	s.must(s.toDeal(winner))
+	loser := s.change(false, 2, "ada", "di")
+	s.by(custodian("bo"), fsm.CodeOK, loser)
+	for _, who := range []string{"ada", "bo"} {
+		s.must(consent(s.ceremony(loser.ID), who))
+	}
+	d := deal(s.ceremony(loser.ID).Roster)
+	s.must(fsm.PublishDeal{Ceremony: loser.ID, Deal: d, Boot: "boot-1"})
+	for _, who := range []string{"ada", "bo"} {
+		s.by(custodian(who), fsm.CodeOK, acknowledgement(s.ceremony(winner.ID), who))
+	}
+	if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "any 2 of ada") {
+		t.Errorf("ada and di have the master: %q", said)
+	}
+	if steps := s.ceremony(loser.ID).Steps; steps[len(steps)-1].Who != fsm.Lapsed {
+		t.Errorf("it was aborted by %s", steps[len(steps)-1].Who)
+	}
+}
+
 func TestTheBackupThatRetiresAMasterOpensWithTheSharesInForce(t *testing.T) {
 	s := openCluster(t)
 	s.redeal(s.change(true, 2, "ada", "bo", "cy"))

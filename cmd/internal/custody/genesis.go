@@ -177,11 +177,11 @@ func (g *dealing) ready() error {
 }
 
 func aborted(c fsm.Ceremony) error {
-	if n := len(c.Steps); n > 0 { // the reason is somebody's word
+	if n := len(c.Steps); n > 0 && c.Steps[n-1].Who != fsm.Lapsed { // the reason is somebody's word
 		c.Reason += " (says " + cmp.Or(fsm.Actor(c.Steps[n-1].Who).Name(), c.Steps[n-1].Who) + ")"
 	}
 	if c.Purpose.Changes() && c.Deal != nil {
-		return fmt.Errorf("%w: ceremony %s was aborted: %s. The old shares stay in force. But new ones had been dealt, and any %d of %s can open the master with them; if they must not: conclave ceremony rotate-master",
+		return fmt.Errorf("%w: ceremony %s was aborted: %s. Its shares are not in force. But they had been dealt, and any %d of %s can open the master with them; if they must not: conclave ceremony rotate-master",
 			ErrCeremony, c.ID, c.Reason, c.Roster.Threshold, custodianNames(c.Roster))
 	}
 	return fmt.Errorf("%w: ceremony %s was aborted: %s; %s opens another one", ErrCeremony, c.ID, c.Reason, opener(c))
