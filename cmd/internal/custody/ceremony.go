@@ -289,7 +289,7 @@ func statusCommand(env Env) *cobra.Command {
 	var purpose string
 	cmd := &cobra.Command{
 		Use:   "status [ID]",
-		Short: "Show a ceremony: the latest one, or the latest of a purpose",
+		Short: "Show a ceremony: the latest one, or the latest of a --purpose",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {
