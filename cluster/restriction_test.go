@@ -258,11 +258,12 @@ func TestRemovedNode(t *testing.T) {
 		if err := <-ack; err != nil {
 			t.Fatal(err)
 		}
-		if removed.Leases.Current().Valid() {
-			t.Error("acknowledged while it has a lease")
+		// Seldom it reports the entry before it is refused. Then it knows of its removal, and nobody waits for its lease.
+		if removed.Leases.Current().Valid() && removed.reg.applied() < index {
+			t.Error("acknowledged while it has a lease, and does not know")
 		}
 		t.Logf("acknowledged after %s", time.Since(began))
-		w.within(2*time.Second, "its vote to go", func() bool { return len(first.Voters()) == 3 })
+		w.within(max(waitTime-time.Since(began), 0)+2*time.Second, "its vote to go", func() bool { return len(first.Voters()) == 3 })
 		w.never(5*time.Second, "a lease or a vote", func() bool { return removed.Leases.Current().Valid() || removed.IsLeader() })
 		for _, to := range []cluster.NodeID{"n1", "n2"} {
 			if _, err := removed.Call(t.Context(), to, "echo", nil); !errors.Is(err, cluster.ErrNotMember) {

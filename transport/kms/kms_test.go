@@ -124,6 +124,9 @@ func TestTheKeyIDIsTheSameEverywhereAndNeverComesBack(t *testing.T) {
 		func() { w.must(w.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "k", Primary: 1})) },
 	} {
 		step()
+		for _, n := range w.Nodes() { // the end of the change's barrier is one more revision, and the answer does not wait until all have that
+			w.must(nil, n.Control.AwaitIndex(w.call(), w.Node("n1").Control.Applied()))
+		}
 		id := w.keyID(plugins[0])
 		if slices.Contains(told, id) {
 			t.Errorf("%s came back", id)
