@@ -180,12 +180,13 @@ func (c *Ceremony) undo(x *execution) {
 	c.Deal, x.state.master = &deal, &m
 }
 
-// Exposure says who can open the master without as many custodians in force as the threshold; empty: nobody is known to.
+// Exposure says who can open the master without as many custodians in force as the threshold: every such way, in one line. Empty: nobody is known to.
 func (cs Ceremonies) Exposure() string {
 	roster, _ := cs.state.Roster()
 	m, _ := cs.state.Master()
+	var ways []string
 	if m.Copied != "" {
-		return fmt.Sprintf("a second process got the master of node %s while that ran: somebody has a copy of its disk and its PIN (conclave help machine-stolen)", m.Copied)
+		ways = append(ways, fmt.Sprintf("a second process got the master of node %s while that ran: somebody has a copy of its disk and its PIN (conclave help machine-stolen)", m.Copied))
 	}
 	for _, u := range m.Undone {
 		var names []CustodianName
@@ -196,10 +197,10 @@ func (cs Ceremonies) Exposure() string {
 			}
 		}
 		if u.Threshold < roster.Threshold+outsiders {
-			return fmt.Sprintf("ceremony %s was aborted after it had dealt shares: any %d of %s can open the master with them", u.Ceremony, u.Threshold, joined(names))
+			ways = append(ways, fmt.Sprintf("ceremony %s was aborted after it had dealt shares: any %d of %s can open the master with them", u.Ceremony, u.Threshold, joined(names)))
 		}
 	}
-	return ""
+	return strings.Join(ways, "; ")
 }
 
 // sameShares reports that two rosters differ in nothing that would take new shares.

@@ -404,6 +404,9 @@ func TestSharesOfAnAbortedChangeAreNotForgotten(t *testing.T) {
 			t.Errorf("two custodians in force are needed as before: %s", said)
 		}
 		aborted("ada", "di")
+		if said := aborted("ada", "di", "ed"); strings.Count(said, "any 2 of") != 2 || !strings.Contains(said, "ed can open") {
+			t.Errorf("di and ed have the master, and need no custodian: %q", said)
+		}
 		s.redeal(s.change(false, 2, "ada", "bo"))
 		if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "any 2 of ada") {
 			t.Errorf("ada and di have the master: %q", said)

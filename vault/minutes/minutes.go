@@ -260,6 +260,8 @@ func (r record) exceptions(m Minutes) []Exception {
 		}
 	}
 	add(r.Phase == fsm.PhaseAborted, "the ceremony did not reach its end", r.Reason)
+	add(r.Phase == fsm.PhaseAborted && r.Purpose.Changes() && r.Deal != nil,
+		fmt.Sprintf("any %d of its shares open the master until that is rotated", r.Roster.Threshold), "they were dealt before it was aborted")
 	add(r.after.Exception != "", r.after.Dependence(), r.after.Exception)
 	for _, s := range m.Shares {
 		add(s.Refused > 0, fmt.Sprintf("node %s refused a share of %s", s.Node, s.Custodian), s.Reason)

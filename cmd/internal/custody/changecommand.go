@@ -91,7 +91,7 @@ func (d Changed) text(holders []*Holder) string {
 	case c.Phase != fsm.PhaseDone:
 		return fmt.Sprintf("The old shares are still in force. The ceremony waits until %s for %s:\n\n  conclave ceremony %s --identity FILE\n\nAfter them, run it again yourself.\n", c.ExpiresAt, d.Waiting, c.Purpose)
 	case len(files) == 0:
-		return fmt.Sprintf("The custodians are %s now, and this identity is none of them.\n", custodianNames(c.Roster))
+		return fmt.Sprintf("The custodians are %s now, and this identity is none of them.\n\nIts earlier shares, also of an aborted ceremony, count until the master is rotated. Keep the file secret.\n", custodianNames(c.Roster))
 	}
 	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodianNames(c.Roster), c.Roster.Threshold)
 	if c.Purpose == fsm.PurposeRotation {

@@ -140,7 +140,7 @@ func forgetAborted(ctx context.Context, t talk, s standing, holders []*Holder) (
 		shares := h.Shares()
 		at := slices.IndexFunc(shares, func(held ceremony.StoredShare) bool { return held.ClusterID == s.clusterID() && held.Ceremony == id })
 		if at < 0 || slices.ContainsFunc(s.chain, shares[at].OpensFor) || c != nil && c.GetPhase() != string(fsm.PhaseAborted) {
-			return dropped, badUsage("%s has no share of an aborted ceremony %s; conclave custodian show lists its shares", h.path, id)
+			return dropped, badUsage("%s has no share of an aborted ceremony %s; give the whole id, as conclave custodian show lists it", h.path, id)
 		}
 		if err := h.change(func(own *ceremony.Identity) error { own.Drop(s.clusterID(), id); return nil }); err != nil {
 			return dropped, err

@@ -325,7 +325,7 @@ func explainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Prog
 	}
 	switch {
 	case transient(ctx, err):
-		say.sayf("Too few nodes answer: more than half of them must run. Ask who runs them. If they do run, look at your own network. This program tries on for a while.")
+		say.sayf("Too few nodes answer: more than half of them must run. Ask who runs them. If they do run, look at your own network, or name one with --addr: machines may have been replaced. This program tries on for a while.")
 	case s.GetLeaderless() != "" && len(down) > 0:
 		say.sayf("Too few nodes run: not %s. More than half are needed before a share can be given. Ask who runs them to start them. This program tries on for a while.", strings.Join(down, ", "))
 	}
