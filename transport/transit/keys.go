@@ -203,7 +203,7 @@ func (r *request) noBackup() {
 	}
 }
 
-// createKey of one that exists changes nothing, so that programs may ask at each start.
+// createKey of one that exists changes nothing, so that programs may ask at each start. It fails if that key lacks a protection that was asked for.
 func (r catalog) createKey(ctx context.Context) (any, error) {
 	req := r.newKey()
 	if r.err != nil {
@@ -217,7 +217,17 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if errGet != nil || deleted(k) {
 		return nil, err
 	}
-	r.warn("key %s already existed", r.name)
+	exportable := k.GetExportable() == "yes"
+	switch {
+	case req.GetClass() != "" && req.GetClass() != k.GetClass():
+		return nil, invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
+	case exportable && !req.GetExportable() && r.has("exportable"):
+		return nil, invalid("key %s exists, and is exportable; take another name", r.name)
+	case exportable && !req.GetExportable():
+		r.warn("key %s already existed, and is exportable", r.name)
+	default:
+		r.warn("key %s already existed", r.name)
+	}
 	return r.describe(ctx, k, nil)
 }
 

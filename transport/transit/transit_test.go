@@ -165,6 +165,17 @@ func TestAssociatedDataIsNoWayAroundAContext(t *testing.T) {
 	w.expect(400, "must not begin", "owner", "PUT", "transit/decrypt/k", fmt.Sprintf(`{"ciphertext": "vault:v1:%s", "associated_data": %q}`, b64(body), b64([]byte(associated))))
 }
 
+// TestACreationIsNotMetByAWeakerKey: somebody else may have put it there.
+func TestACreationIsNotMetByAWeakerKey(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	w.expect(200, "", "owner", "PUT", "transit/keys/k", `{"exportable": true}`)
+	w.expect(400, "exists, and is exportable", "owner", "PUT", "transit/keys/k", `{"exportable": false}`)
+	w.expect(400, "exists in class standard", "owner", "PUT", "transit/keys/k", `{"class": "public-trust"}`)
+	w.expect(200, "already existed, and is exportable", "owner", "PUT", "transit/keys/k", "")
+	w.expect(200, "already existed", "owner", "PUT", "transit/keys/k", `{"exportable": true, "class": "standard"}`)
+}
+
 // TestSettingsDoNotUndoAnOfficersOrder: programs write a key's whole configuration whenever they start.
 func TestSettingsDoNotUndoAnOfficersOrder(t *testing.T) {
 	t.Parallel()
