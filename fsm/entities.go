@@ -243,7 +243,7 @@ type Key struct {
 	Name      KeyName `cbor:"2,keyasint,omitempty"`
 	Algorithm string  `cbor:"3,keyasint,omitempty"`
 	Class     string  `cbor:"4,keyasint,omitempty"`
-	Owner     Actor   `cbor:"5,keyasint,omitempty"` // who created it
+	Owner     Actor   `cbor:"5,keyasint,omitempty"` // who answers for it; at first who made it
 	Labels    []Label `cbor:"6,keyasint,omitempty"` // sorted by name
 	CreatedAt Time    `cbor:"7,keyasint,omitempty"`
 	Primary   Version `cbor:"8,keyasint,omitempty"`
@@ -260,6 +260,7 @@ type Key struct {
 	// PublicOnly: the private half is somebody else's, and no version has material. See ImportPublicKey.
 	PublicOnly bool   `cbor:"17,keyasint,omitempty"`
 	Issues     Issues `cbor:"18,keyasint,omitempty"` // empty: it is an ordinary key
+	FirstOwner Actor  `cbor:"19,keyasint,omitempty"` // who made it; empty: it has had no other owner
 }
 
 // Label is a name and value that users attach to a key.

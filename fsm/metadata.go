@@ -247,7 +247,7 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 			return k, nil, err
 		}
 		told = append(told, "owner="+string(*c.Owner))
-		k.Owner = *c.Owner
+		k.Owner, k.FirstOwner = *c.Owner, cmp.Or(k.FirstOwner, k.Owner)
 	}
 	meta := changedMetadata(k.Meta(), c)
 	if err := validMetadata(meta); err != nil {

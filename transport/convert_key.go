@@ -72,7 +72,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		PrimaryVersion: uint32(k.Primary), Owner: string(k.Owner), Labels: each(k.Labels, labelToPB), CreatedAt: stamp(k.CreatedAt),
 		Versions: each(k.Versions, versionToPB), Barrier: barrierToPB(k.Barrier),
 		Description: k.Meta().Description, Purpose: k.Meta().Purpose, Links: each(k.Meta().Links, linkToPB), Revision: k.Revision,
-		RotateEvery: period(k.RotateEvery), PublicOnly: k.PublicOnly, Issues: string(k.Issues),
+		RotateEvery: period(k.RotateEvery), PublicOnly: k.PublicOnly, Issues: string(k.Issues), FirstOwner: string(k.FirstOwner),
 	}
 }
 

@@ -1742,6 +1742,7 @@ type Key struct {
 	Held           bool                   `protobuf:"varint,44,opt,name=held,proto3" json:"held,omitempty"`                                            // not used since a new epoch began, until somebody releases it (ReleaseKeys)
 	Lockdown       string                 `protobuf:"bytes,46,opt,name=lockdown,proto3" json:"lockdown,omitempty"`                                     // the reason of one that suspends it, whatever its state is; empty: there is none
 	Issues         string                 `protobuf:"bytes,47,opt,name=issues,proto3" json:"issues,omitempty"`                                         // see CreateKeyRequest
+	FirstOwner     string                 `protobuf:"bytes,48,opt,name=first_owner,json=firstOwner,proto3" json:"first_owner,omitempty"`               // who made it; empty: it has had no other owner
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1940,6 +1941,13 @@ func (x *Key) GetLockdown() string {
 func (x *Key) GetIssues() string {
 	if x != nil {
 		return x.Issues
+	}
+	return ""
+}
+
+func (x *Key) GetFirstOwner() string {
+	if x != nil {
+		return x.FirstOwner
 	}
 	return ""
 }
@@ -19807,7 +19815,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xa0\a\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xc1\a\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -19837,7 +19845,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"publicOnly\x12\x12\n" +
 	"\x04held\x18, \x01(\bR\x04held\x12\x1a\n" +
 	"\blockdown\x18. \x01(\tR\blockdown\x12\x16\n" +
-	"\x06issues\x18/ \x01(\tR\x06issues\"\xba\n" +
+	"\x06issues\x18/ \x01(\tR\x06issues\x12\x1f\n" +
+	"\vfirst_owner\x180 \x01(\tR\n" +
+	"firstOwner\"\xba\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +

@@ -84,9 +84,9 @@ func (v Invitation) check() error {
 
 // ParseInvitation reads one, whatever mail has put around it. ErrIdentity.
 func ParseInvitation(file []byte) (v Invitation, err error) {
-	block, err := textfile.First(file[:min(len(file), MaxInvitation)])
+	block, err := textfile.One(file[:min(len(file), MaxInvitation)])
 	if err != nil || block.Type != invitationType || json.Unmarshal(block.Bytes, &v) != nil {
-		return v, fmt.Errorf("%w: it is no invitation, or not all of one; ask for the file that \"conclave ceremony invite\" made", ErrIdentity)
+		return v, fmt.Errorf("%w: it is no invitation, or not all of one, or several; ask for the file that \"conclave ceremony invite\" made", ErrIdentity)
 	}
 	return v, v.check()
 }

@@ -92,7 +92,7 @@ func read(kind string, text []byte, v any) error {
 	if len(text) > MaxFile {
 		return fmt.Errorf("%d bytes, at most %d", len(text), MaxFile)
 	}
-	block, err := textfile.First(text)
+	block, err := textfile.One(text)
 	if err != nil || block.Type != kind {
 		return fmt.Errorf("it has no %s", kind)
 	}

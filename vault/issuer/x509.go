@@ -383,10 +383,8 @@ func readX509(i Issuer, text string) (fsm.Issued, error) {
 	if err != nil {
 		return fsm.Issued{}, err
 	}
-	for n, above := range all[1:] { // a server's file has its chain too
-		if !bytes.Equal(above.RawSubject, all[n].RawIssuer) || !above.IsCA {
-			return fsm.Issued{}, invalid("certificate %d (%.200q) has not issued the one before it; give certificates one at a time, each alone or before its chain", n+2, above.Subject)
-		}
+	if err := textfile.OneWithChain(all); err != nil {
+		return fsm.Issued{}, invalid("%w", err)
 	}
 	c := all[0]
 	for _, chain := range i.Chains {

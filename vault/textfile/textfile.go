@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	mark     = "\ufeff"   // the byte order mark in UTF-8
-	wideMark = "\xff\xfe" // and in UTF-16 as Windows writes it
-	begin    = "-----BEGIN"
-	end      = "-----END"
+	mark      = "\ufeff"   // the byte order mark in UTF-8
+	wideMark  = "\xff\xfe" // and in UTF-16 as Windows writes it
+	begin     = "-----BEGIN"
+	end       = "-----END"
+	wideBegin = "-\x00B\x00E\x00G\x00I\x00N"
 )
 
 // Unmarked returns a copy of a file in UTF-8, without a byte order mark at its start. A file without a mark is copied as it is.
@@ -46,6 +47,9 @@ func Secret(file []byte) []byte {
 func PEM(file []byte) (all []*pem.Block, err error) {
 	text := Unmarked(file)
 	defer clear(text)
+	if bytes.Contains(text, []byte(wideBegin)) || bytes.Contains(file, []byte(wideBegin)) && bytes.Contains(file, []byte(begin)) {
+		return nil, errors.New("a part of the text is in UTF-16, or it lacks the mark of that; save all of it as UTF-8")
+	}
 	parts := bytes.Split(text, []byte(begin))
 	whole := !bytes.Contains(parts[0], []byte(end)) // an END too many is of a block that has lost its BEGIN
 	for _, part := range parts[1:] {
@@ -58,9 +62,7 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 	if whole {
 		return all, nil
 	}
-	for _, block := range all {
-		clear(block.Bytes)
-	}
+	wipe(all)
 	return nil, fmt.Errorf("PEM block %d is damaged or cut off; copy it again, with its BEGIN and END lines", len(all)+1)
 }
 
@@ -78,19 +80,23 @@ func decode(part []byte) *pem.Block {
 	return block
 }
 
-// First returns the first block of a file. It is an error if there is none, or if any is damaged.
-func First(file []byte) (*pem.Block, error) {
+// One returns the block of a file that must have exactly one.
+func One(file []byte) (*pem.Block, error) {
 	all, err := PEM(file)
-	if err == nil && len(all) == 0 {
-		err = errors.New("there is no PEM block")
-	}
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range all[1:] {
-		clear(other.Bytes)
+	if len(all) != 1 {
+		wipe(all)
+		return nil, fmt.Errorf("there are %d PEM blocks, and one is needed", len(all))
 	}
 	return all[0], nil
+}
+
+func wipe(all []*pem.Block) {
+	for _, block := range all {
+		clear(block.Bytes)
+	}
 }
 
 // Certificates returns the certificates of a PEM file, at least one. Blocks of other types are ignored.
@@ -114,4 +120,15 @@ func Certificates(file []byte) (all []*x509.Certificate, err error) {
 		return nil, errors.New("there is no PEM certificate; convert DER with: openssl x509 -inform der")
 	}
 	return all, nil
+}
+
+// OneWithChain returns an error unless each certificate is followed by its issuer, as in a server's file. Only then is it clear that the first is meant.
+// It compares names, and verifies nothing.
+func OneWithChain(all []*x509.Certificate) error {
+	for n := 1; n < len(all); n++ {
+		if !all[n].IsCA || !bytes.Equal(all[n].RawSubject, all[n-1].RawIssuer) {
+			return fmt.Errorf("certificate %d (%.200q) has not issued the one before it; give certificates one at a time, each alone or before its chain", n+1, all[n].Subject)
+		}
+	}
+	return nil
 }

@@ -60,8 +60,9 @@ func TestNoBlockIsSkipped(t *testing.T) {
 			}
 		}
 	}
-	for file, want := range map[string]string{one[5:] + two: "block 1", one + two[5:]: "block 2", one + two[:22]: "block 2", "": "no PEM block"} {
-		if _, err := textfile.First([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+	for file, want := range map[string]string{one[5:] + two: "block 1", one + two[5:]: "block 2", one + two[:22]: "block 2", "": "0 PEM blocks", one + two: "2 PEM blocks",
+		one + wide(two): "UTF-16", wide(one) + two: "UTF-16", wide(one) + two + "\n": "UTF-16"} {
+		if _, err := textfile.One([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", file, err, want)
 		}
 	}

@@ -38,6 +38,7 @@ type step struct {
 	have  *keySpec                  // nil: the key does not exist
 	edit  *vaultpb.UpdateKeyRequest // all changes but class and limit
 	still []*vaultpb.StillAdmitted
+	doubt string // why the key may not be the one that is meant
 }
 
 type difference struct {
@@ -149,6 +150,11 @@ func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	a.env.warnOfStrangers(ctx, a.client, []*vaultpb.Label{usersLabel(slices.Compact(users))})
 	err = a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultOpen, "", a.planKey(ctx, steps[i])) })
 	a.sayFailures(steps)
+	for _, s := range steps {
+		if s.doubt != "" {
+			a.env.say("warning: %s", s.doubt)
+		}
+	}
 	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 }), err
 }
 
@@ -183,6 +189,13 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return conflict("it is not exportable, and cannot become so: give the new key another name")
 	default:
 		s.Action, s.have = "update", &have
+		if unsaid := want.unsaid(reply.GetKey()); unsaid != "" {
+			if who, err := strangerBehind(ctx, a.client, reply.GetKey()); err != nil {
+				return err
+			} else if who != "" {
+				s.doubt = fmt.Sprintf("%s was made by %s, and has what the file does not say: %s", s.Name, who, unsaid)
+			}
+		}
 	}
 	name := *cmp.Or(want.Class, have.Class)
 	switch class := a.classes[name]; {

@@ -23,10 +23,20 @@ import (
 // maxPEM bounds a request, a certificate or a chain that is read from a file.
 const maxPEM = 128 << 10
 
-// readText reads such a file as UTF-8, in whatever form it was saved. DER stays as it is.
+// readText reads such a file as UTF-8, in whatever form it was saved. DER stays as it is. It is for what goes to a node, so a private key is refused.
 func readText(e *Env, path, instead string) ([]byte, error) {
 	file, err := e.readInput(path, maxPEM, instead)
-	return textfile.Unmarked(file), err
+	if err != nil {
+		return nil, err
+	}
+	defer clear(file)
+	if err := notPrivate(path, file, "a file without the key; "+instead); err != nil {
+		return nil, err
+	}
+	if _, err := textfile.PEM(file); err != nil {
+		return nil, badArgument(path+": "+err.Error(), "")
+	}
+	return textfile.Unmarked(file), nil
 }
 
 func caCommand(e *Env) *cobra.Command {
@@ -105,7 +115,7 @@ type newIssuer struct {
 	key             vaultpb.CreateKeyRequest
 	certificate     vaultpb.IssueAuthorityRequest
 	request, origin string
-	again           bool
+	again, existing bool
 	given           func(flag string) bool
 }
 
@@ -131,6 +141,7 @@ For the next certificate of an authority, rotate its key (conclave key rotate NA
 	c.Flags().StringVar(&n.request, "request", "", "write a request to this `file`, for an authority elsewhere; then: conclave ca install")
 	c.Flags().StringVar(&n.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
 	c.Flags().BoolVar(&n.again, "again", false, "give a version that has a certificate another one, with the same subject")
+	c.Flags().BoolVar(&n.existing, "existing", false, "go on with the key of this name, although neither you nor an administrator made it")
 	c.MarkFlagsMutuallyExclusive("parent", "request")
 	complete(c, "issues", "x509", "ssh", "jwt")
 	complete(c, "algorithm", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ed25519")
@@ -247,6 +258,12 @@ func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.I
 	k := had.GetKey()
 	if k.GetIssues() != n.key.GetIssues() || n.key.GetClass() != "" && k.GetClass() != n.key.GetClass() || n.given("algorithm") && k.GetAlgorithm() != n.key.GetAlgorithm() {
 		return nil, 0, kind.New(kind.AlreadyExists, fmt.Sprintf("there is a key %s (%s, class %s, issues %s)", k.GetName(), k.GetAlgorithm(), k.GetClass(), cmp.Or(k.GetIssues(), "nothing")), map[string]string{kind.MetaTry: "another name"})
+	}
+	if who, err := strangerBehind(ctx, c, k); err != nil {
+		return nil, 0, err
+	} else if who != "" && !n.existing {
+		return nil, 0, kind.New(kind.AlreadyExists, fmt.Sprintf("there is a key %s, made by %s in class %s; its grants, templates and certificates would stay", k.GetName(), who, k.GetClass()),
+			map[string]string{kind.MetaTry: "another name; or --existing, if conclave ca show and conclave log list have only what you expect"})
 	}
 	i, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()})
 	return i.GetIssuer(), k.GetPrimaryVersion(), err

@@ -134,8 +134,6 @@ func caSign(e *Env) *cobra.Command {
 			}
 			if req.Csr = string(text); !strings.Contains(req.GetCsr(), "-----BEGIN") { // DER, as Windows and Java write it
 				req.Csr = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: text}))
-			} else if strings.Contains(req.GetCsr(), "PRIVATE KEY") {
-				return badArgument(csr+" holds a private key, which is not sent", "openssl req -in "+csr+" | conclave ca sign --csr - …")
 			}
 		}
 		if err := canWrite(out); err != nil {
@@ -380,7 +378,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
 	text, err := os.ReadFile(h.prefix + ".key")
 	defer clear(text)
-	block, _ := textfile.First(text)
+	block, _ := textfile.One(text)
 	if block == nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
@@ -405,7 +403,7 @@ func (h *holding) request(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	block, _ := textfile.First(text)
+	block, _ := textfile.One(text)
 	block = cmp.Or(block, &pem.Block{})
 	defer clear(block.Bytes)
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)

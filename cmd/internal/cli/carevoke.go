@@ -69,8 +69,8 @@ func caRevoke(e *Env) *cobra.Command {
 			req.Serial = args[1]
 		} else if text, err := readText(e, file, "give one certificate"); err != nil {
 			return err
-		} else if req.Certificate = string(text); strings.Contains(req.GetCertificate(), "PRIVATE KEY") {
-			return badArgument(file+" holds a private key, which is not sent", "the file with the certificate alone")
+		} else {
+			req.Certificate = string(text)
 		}
 		if err := e.confirm(cmd.Context(), fmt.Sprintf("Certificate %s of %s is revoked, for good.", cmp.Or(file, req.GetSerial()), args[0])); err != nil {
 			return err

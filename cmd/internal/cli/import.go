@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdh"
 	"crypto/ecdsa"
@@ -74,6 +75,7 @@ func keyImport(e *Env) *cobra.Command {
 			err = wrapHere(e, cmd, c, req, plain, form)
 		default:
 			req.Wrapped, err = e.readInput(wrapped, hsm.MaxImport, "the output of conclave key wrap-for-import")
+			err = cmp.Or(err, notPrivate(wrapped, req.GetWrapped(), "--plain-file, which wraps it first"))
 		}
 		if err != nil {
 			return err

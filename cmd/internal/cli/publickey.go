@@ -6,6 +6,7 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	"golang.org/x/crypto/cryptobyte"
@@ -29,12 +30,18 @@ func readPublicKey(e *Env, path, whose string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	spki, err := publicKeyOf(textfile.Unmarked(file))
+	spki, err := publicKeyOf(file)
 	if err != nil {
 		return nil, badArgument(whose+" public key: "+err.Error(), publicKeyAdvice)
 	}
 	return spki, nil
 }
+
+var (
+	errSeveralKeys = errors.New("the file has more in it than one key")
+	// keyLine is a line of authorized_keys that is neither empty nor a comment.
+	keyLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
+)
 
 func publicKeyOf(file []byte) ([]byte, error) {
 	blocks, err := textfile.PEM(file)
@@ -42,13 +49,18 @@ func publicKeyOf(file []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(blocks) == 0 {
-		if key, _, _, _, err := ssh.ParseAuthorizedKey(file); err == nil {
-			return publicKeyOfSSH(key)
+		text := textfile.Unmarked(file)
+		key, _, _, _, err := ssh.ParseAuthorizedKey(text)
+		switch {
+		case err != nil:
+			return subjectPublicKey(file)
+		case len(keyLine.FindAll(text, 2)) > 1: // the library takes the first line that it can read
+			return nil, errSeveralKeys
 		}
-		return subjectPublicKey(file)
+		return publicKeyOfSSH(key)
 	}
 	if len(blocks) > 1 {
-		return nil, errors.New("the file has more in it than one key")
+		return nil, errSeveralKeys
 	}
 	block := blocks[0]
 	switch block.Type {

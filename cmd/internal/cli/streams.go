@@ -109,6 +109,16 @@ func holdsSecret(path string) bool {
 	})
 }
 
+// notPrivate refuses a file that is about to be sent and has a private key in it.
+func notPrivate(path string, file []byte, instead string) error {
+	text := bytes.ReplaceAll(file, []byte{0}, nil) // also in UTF-16
+	defer clear(text)
+	if privateDER(file) || bytes.Contains(text, []byte("PRIVATE KEY")) {
+		return badArgument(path+" holds a private key, which is not sent", instead)
+	}
+	return nil
+}
+
 // privateDER reports whether a file begins like a private key in PKCS #8, PKCS #1 or SEC 1: a sequence whose first member is the version 0 or 1.
 // No certificate, request or signature begins so.
 func privateDER(head []byte) bool {

@@ -76,17 +76,20 @@ func clientKeyHash(path string) ([]byte, error) {
 	if err != nil {
 		return nil, badArgument("--bind-to: "+err.Error(), "")
 	}
-	if block, err := textfile.First(text); err == nil {
-		key := block.Bytes
-		if c, err := x509.ParseCertificate(key); err == nil {
-			key = c.RawSubjectPublicKeyInfo
+	var key []byte
+	if block, err := textfile.One(text); err == nil && block.Type == "PUBLIC KEY" {
+		key = block.Bytes
+	} else if all, err := textfile.Certificates(text); err == nil {
+		if err := textfile.OneWithChain(all); err != nil {
+			return nil, badArgument(path+": "+err.Error(), "")
 		}
-		if _, err := x509.ParsePKIXPublicKey(key); err == nil {
-			sum := sha256.Sum256(key)
-			return sum[:], nil
-		}
+		key = all[0].RawSubjectPublicKeyInfo
 	}
-	return nil, badArgument(path+" holds neither a PEM certificate nor a PEM public key", "")
+	if _, err := x509.ParsePKIXPublicKey(key); err != nil {
+		return nil, badArgument(path+" holds neither a PEM certificate nor a PEM public key, or more than one", "")
+	}
+	sum := sha256.Sum256(key)
+	return sum[:], nil
 }
 
 func tokenObject(r *vaultpb.TokenReply) object {
