@@ -94,7 +94,7 @@ func read(kind string, text []byte, v any) error {
 	}
 	block, err := textfile.One(text)
 	if err != nil || block.Type != kind {
-		return fmt.Errorf("it has no %s", kind)
+		return fmt.Errorf("it has no %s, or more than one", kind)
 	}
 	if err := decoding.Unmarshal(block.Bytes, v); err != nil {
 		return errors.New("it is damaged, or of another release of this program")

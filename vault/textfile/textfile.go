@@ -7,6 +7,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -51,6 +54,12 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 		return nil, errors.New("a part of the text is in UTF-16, or it lacks the mark of that; save all of it as UTF-8")
 	}
 	parts := bytes.Split(text, []byte(begin))
+	if len(parts) > 1 && bytes.ContainsFunc(text, isBinary) {
+		return nil, errors.New("there is binary data beside the PEM blocks; convert what is in DER, and join the files again")
+	}
+	if len(parts) > 1 && slices.ContainsFunc(parts, otherBegin.Match) {
+		return nil, errors.New("a BEGIN line is not that of PEM, which has five hyphens on each side; copy that block again")
+	}
 	whole := !bytes.Contains(parts[0], []byte(end)) // an END too many is of a block that has lost its BEGIN
 	for _, part := range parts[1:] {
 		block := decode(part)
@@ -65,6 +74,12 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 	wipe(all)
 	return nil, fmt.Errorf("PEM block %d is damaged or cut off; copy it again, with its BEGIN and END lines", len(all)+1)
 }
+
+// otherBegin finds the first line of RFC 4716, and one whose hyphens a mail program has changed.
+var otherBegin = regexp.MustCompile(`BEGIN [A-Z0-9 ]*(KEY|CERTIFICATE|CONCLAVE)`)
+
+// isBinary: every key and certificate in DER has such bytes, which are its tags, and no text has.
+func isBinary(c rune) bool { return c > 0 && c < '\a' }
 
 // decode reads what follows one "-----BEGIN"; nil if that is no block.
 func decode(part []byte) *pem.Block {
@@ -99,13 +114,16 @@ func wipe(all []*pem.Block) {
 	}
 }
 
-// Certificates returns the certificates of a PEM file, at least one. Blocks of other types are ignored.
+// Certificates returns the certificates of a PEM file, at least one. Blocks that hold no certificate are ignored.
 func Certificates(file []byte) (all []*x509.Certificate, err error) {
 	blocks, err := PEM(file)
 	if err != nil {
 		return nil, err
 	}
 	for _, block := range blocks {
+		if strings.HasSuffix(block.Type, " CERTIFICATE") || block.Type == "PKCS7" {
+			return nil, fmt.Errorf("a PEM block %.40q is not read; make plain certificates of it, with openssl x509 or openssl pkcs7 -print_certs", block.Type)
+		}
 		if block.Type != "CERTIFICATE" {
 			clear(block.Bytes)
 			continue

@@ -60,7 +60,8 @@ func TestNoBlockIsSkipped(t *testing.T) {
 			}
 		}
 	}
-	for file, want := range map[string]string{one[5:] + two: "block 1", one + two[5:]: "block 2", one + two[:22]: "block 2", "": "0 PEM blocks", one + two: "2 PEM blocks",
+	for file, want := range map[string]string{one[11:] + two: "block 1", one + two[11:]: "block 2", "\x30\x03\x02\x01\x00" + one: "binary", "—BEGIN PUBLIC KEY—\nb25l\n—END PUBLIC KEY—\n" + two: "hyphens",
+		one + two[:22]: "block 2", "": "0 PEM blocks", one + two: "2 PEM blocks",
 		one + wide(two): "UTF-16", wide(one) + two: "UTF-16", wide(one) + two + "\n": "UTF-16"} {
 		if _, err := textfile.One([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", file, err, want)

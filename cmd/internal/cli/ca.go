@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/pem"
 	"fmt"
 	"regexp"
 	"slices"
@@ -37,6 +39,15 @@ func readText(e *Env, path, instead string) ([]byte, error) {
 		return nil, badArgument(path+": "+err.Error(), "")
 	}
 	return textfile.Unmarked(file), nil
+}
+
+// readRequest reads a request for a certificate, and returns it in PEM. Windows and Java write DER.
+func readRequest(e *Env, path string) (string, error) {
+	text, err := readText(e, path, "give one request")
+	if !bytes.Contains(text, []byte("-----BEGIN")) {
+		text = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: text})
+	}
+	return string(text), err
 }
 
 func caCommand(e *Env) *cobra.Command {
@@ -302,11 +313,11 @@ func caSignAuthority(e *Env) *cobra.Command {
 	var csr, out string
 	var subject func() error
 	c := ofIssuer(e, "sign-authority NAME", "Sign the certificate of an authority that is kept elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		text, err := readText(e, csr, "give one request")
+		text, err := readRequest(e, csr)
 		if err = cmp.Or(err, subject(), canWrite(out)); err != nil {
 			return err
 		}
-		req.RequestId, req.Name, req.Csr = e.flags.requestID, args[0], string(text)
+		req.RequestId, req.Name, req.Csr = e.flags.requestID, args[0], text
 		reply, err := c.IssueAuthority(cmd.Context(), req)
 		if err != nil {
 			return err

@@ -128,12 +128,9 @@ func caSign(e *Env) *cobra.Command {
 	var csr, out string
 	c := ofIssuer(e, "sign NAME", "Sign a certificate for a request from anywhere, or for a key of the cluster", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if csr != "" {
-			text, err := readText(e, csr, "give one request")
-			if err != nil {
+			var err error
+			if req.Csr, err = readRequest(e, csr); err != nil {
 				return err
-			}
-			if req.Csr = string(text); !strings.Contains(req.GetCsr(), "-----BEGIN") { // DER, as Windows and Java write it
-				req.Csr = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: text}))
 			}
 		}
 		if err := canWrite(out); err != nil {

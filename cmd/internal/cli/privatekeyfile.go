@@ -41,6 +41,9 @@ func readMaterial(e *Env, path string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case block == nil:
+		if rest, _ := asn1.Unmarshal(file, new(asn1.RawValue)); privateDER(file) && len(bytes.TrimSpace(rest)) > 0 {
+			return nil, badArgument("the file has more than one private key, or something else after it", "a file with the one that is meant")
+		}
 		if len(bytes.Trim(file, "0123456789abcdefABCDEF")) == 0 {
 			e.say("warning: the secret is taken as the text that it is, %d hexadecimal digits, worth %d bits; if their bytes are meant, import those: xxd -r -p FILE, piped into this command",
 				len(file), 4*len(file))

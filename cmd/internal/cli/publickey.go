@@ -39,6 +39,7 @@ func readPublicKey(e *Env, path, whose string) ([]byte, error) {
 
 var (
 	errSeveralKeys = errors.New("the file has more in it than one key")
+	sshKey         = regexp.MustCompile(`(ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 	// keyLine is a line of authorized_keys that is neither empty nor a comment.
 	keyLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
 )
@@ -59,7 +60,7 @@ func publicKeyOf(file []byte) ([]byte, error) {
 		}
 		return publicKeyOfSSH(key)
 	}
-	if len(blocks) > 1 {
+	if len(blocks) > 1 || sshKey.Match(textfile.Unmarked(file)) {
 		return nil, errSeveralKeys
 	}
 	block := blocks[0]
