@@ -1,6 +1,7 @@
 package vault
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -175,13 +176,15 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 		return fsm.Key{}, 0, err
 	}
 	k, _, err := ks.plane.Key(ctx, c, name)
-	switch {
+	switch maker := cmp.Or(k.FirstOwner, k.Owner); {
 	case err != nil:
 		return fsm.Key{}, 0, err
 	case !k.TakesImports():
 		return fsm.Key{}, 0, fmt.Errorf("%w: a key takes imported versions only while all of its versions were imported with their secret halves, and one of %s was not", control.ErrInvalid, name)
 	case alg != "" && string(alg) != k.Algorithm:
 		return fsm.Key{}, 0, fmt.Errorf("%w: key %s is for %s, not for %.40s", control.ErrInvalid, name, k.Algorithm, alg)
+	case maker != c.ID && maker.Role() != fsm.RoleAdministrator && k.Exports(ks.plane.State().Classes().Record(k.Class)): // he may have taken the name to get this secret
+		return fsm.Key{}, 0, fmt.Errorf("%w: key %s was made by %s, and is exportable; import under another name, or forbid its export first (conclave key update --never-exportable)", control.ErrInvalid, name, fsm.WhoOf(maker))
 	}
 	made, err := ks.askHolder(ctx, importQuery{Caller: c, RequestID: id, ImportKey: importKey, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Wrapped: wrapped, Next: true})
 	if err != nil {

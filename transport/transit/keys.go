@@ -217,14 +217,14 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if errGet != nil || deleted(k) {
 		return nil, err
 	}
-	exportable := k.GetExportable() == "yes"
+	exportable := k.GetExportable() == "yes" || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil })
 	switch {
 	case req.GetClass() != "" && req.GetClass() != k.GetClass():
 		return nil, invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
 	case exportable && !req.GetExportable() && r.has("exportable"):
-		return nil, invalid("key %s exists, and is exportable; take another name", r.name)
+		return nil, invalid("key %s exists, and is exportable or was exported; take another name", r.name)
 	case exportable && !req.GetExportable():
-		r.warn("key %s already existed, and is exportable", r.name)
+		r.warn("key %s already existed, and is exportable or was exported", r.name)
 	default:
 		r.warn("key %s already existed", r.name)
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 type world struct {
@@ -174,6 +175,11 @@ func TestACreationIsNotMetByAWeakerKey(t *testing.T) {
 	w.expect(400, "exists in class standard", "owner", "PUT", "transit/keys/k", `{"class": "public-trust"}`)
 	w.expect(200, "already existed, and is exportable", "owner", "PUT", "transit/keys/k", "")
 	w.expect(200, "already existed", "owner", "PUT", "transit/keys/k", `{"exportable": true, "class": "standard"}`)
+	to, err := x509.MarshalPKIXPublicKey(vaulttest.NewKey(t).Public())
+	w.must(nil, err)
+	w.must(w.admin.ExportKey(t.Context(), &vaultpb.ExportKeyRequest{Name: "k", Recipient: to}))
+	w.must(w.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "k", NeverExportable: true}))
+	w.expect(400, "or was exported", "owner", "PUT", "transit/keys/k", `{"exportable": false}`)
 }
 
 // TestSettingsDoNotUndoAnOfficersOrder: programs write a key's whole configuration whenever they start.

@@ -189,11 +189,11 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return conflict("it is not exportable, and cannot become so: give the new key another name")
 	default:
 		s.Action, s.have = "update", &have
-		if unsaid := want.unsaid(reply.GetKey()); unsaid != "" {
+		if doubts := want.doubts(reply.GetKey()); doubts != "" {
 			if who, err := strangerBehind(ctx, a.client, reply.GetKey()); err != nil {
 				return err
 			} else if who != "" {
-				s.doubt = fmt.Sprintf("%s was made by %s, and has what the file does not say: %s", s.Name, who, unsaid)
+				s.doubt = fmt.Sprintf("%s was made by %s: %s", s.Name, who, doubts)
 			}
 		}
 	}

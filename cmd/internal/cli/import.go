@@ -68,6 +68,15 @@ func keyImport(e *Env) *cobra.Command {
 			return err
 		}
 		key.Name, req.RequestId = name, e.flags.requestID
+		if class, export := cmd.Flags().Changed("class"), cmd.Flags().Changed("exportable"); req.GetNextVersion() && (class || export) {
+			reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name})
+			if err != nil {
+				return err
+			}
+			if k := reply.GetKey(); class && k.GetClass() != key.GetClass() || export && (k.GetExportable() == "yes") != key.GetExportable() {
+				return badArgument(fmt.Sprintf("a version gets what its key has, and not what the flags say: class %s, exportable %s", k.GetClass(), k.GetExportable()), "another name, without --next-version")
+			}
+		}
 		switch {
 		case public != "":
 			req.PublicKey, err = readPublicKey(e, public, "the holder's")
@@ -94,7 +103,7 @@ func keyImport(e *Env) *cobra.Command {
 	s.StringVar(&wrapped, "in", "", "`file` with the wrapped material, or -")
 	s.StringVar(&plain, "plain-file", "", "`file` with the private key (PEM or PKCS#8 DER) or the raw secret: this program makes an import key and wraps it, and only the wrapped form leaves this machine")
 	s.StringVar(&public, "public-file", "", "`file` with somebody else's public key (PEM, DER, a certificate or a line of OpenSSH), to verify what they sign or to encrypt to them")
-	s.BoolVar(&req.NextVersion, "next-version", false, "add it as the next version of a key that was imported")
+	s.BoolVar(&req.NextVersion, "next-version", false, "add it as the next version of a key that was imported, whose class and settings stay")
 	formFlag(c, &form, "with --plain-file: how it is wrapped; without it rsa-aes")
 	c.MarkFlagsOneRequired("in", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("in", "plain-file", "public-file")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -25,27 +26,22 @@ func strangerBehind(ctx context.Context, c *client.Client, k *vaultpb.Key) (fsm.
 	return fsm.WhoOf(maker), nil
 }
 
-// unsaid lists what may give others a key's use or its material, as far as a description does not say so. Empty: nothing.
-func (want keySpec) unsaid(k *vaultpb.Key) string {
+// doubts lists what may give others a key's use or its material. It leaves out the settings that a description has, because apply makes those so. Empty: nothing.
+func (want keySpec) doubts(k *vaultpb.Key) string {
 	have := specOf(k)
 	var all []string
-	if want.Class == nil && *have.Class != fsm.ClassStandard {
-		all = append(all, "class "+*have.Class)
-	}
-	if want.Users == nil && len(have.Users) > 0 {
-		all = append(all, "users "+strings.Join(have.Users, ", "))
-	}
-	if !want.Imported && have.Imported {
-		all = append(all, "it was imported")
-	}
-	if want.Exportable == nil && *have.Exportable {
-		all = append(all, "it is exportable")
-	}
-	for _, v := range k.GetVersions() {
-		if v.GetExportedAt() != nil && !*cmp.Or(want.Exportable, new(false)) {
-			all = append(all, fmt.Sprintf("version %d was exported", v.GetVersion()))
-			break
+	add := func(is bool, doubt string) {
+		if is {
+			all = append(all, doubt)
 		}
+	}
+	add(want.Class == nil && *have.Class != fsm.ClassStandard, "class "+*have.Class)
+	add(want.Users == nil && len(have.Users) > 0, "users "+strings.Join(have.Users, ", "))
+	add(want.Exportable == nil && *have.Exportable, "it is exportable")
+	add(have.Imported, "it was imported")
+	add(have.Issues != "", "it is an authority, and may have templates and certificates")
+	if at := slices.IndexFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil }); at >= 0 {
+		all = append(all, fmt.Sprintf("version %d was exported", k.GetVersions()[at].GetVersion()))
 	}
 	return strings.Join(all, "; ")
 }
