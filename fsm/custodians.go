@@ -192,9 +192,13 @@ func (cs Ceremonies) Exposure() string {
 		var names []CustodianName
 		outsiders := uint32(0)
 		for _, who := range u.Custodians {
-			if names = append(names, who.Name); !slices.ContainsFunc(roster.Custodians, who.Equal) {
-				outsiders++
+			name := who.Name
+			if !slices.ContainsFunc(roster.Custodians, who.Equal) {
+				if outsiders++; indexOfCustodian(roster.Custodians, name) >= 0 {
+					name += " (another card of that name)"
+				}
 			}
+			names = append(names, name)
 		}
 		if u.Threshold < roster.Threshold+outsiders {
 			ways = append(ways, fmt.Sprintf("ceremony %s was aborted after it had dealt shares: any %d of %s can open the master with them", u.Ceremony, u.Threshold, joined(names)))

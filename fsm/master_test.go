@@ -441,6 +441,18 @@ func TestSharesOfADisplacedChangeAreNotForgotten(t *testing.T) {
 	}
 }
 
+// TestASlippedInCardIsNotTakenForItsName: else the warning would list the rightful custodians, and look like a false alarm.
+func TestASlippedInCardIsNotTakenForItsName(t *testing.T) {
+	s := openCluster(t)
+	start := s.change(false, 2, "ada", "di")
+	start.Custodians[1].Name = "bo"
+	s.must(s.toDeal(start))
+	s.by(custodian("ada"), fsm.CodeOK, fsm.AbortCeremony{Ceremony: start.ID, Reason: "no"})
+	if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "ada,bo (another card of that name)") {
+		t.Errorf("%q", said)
+	}
+}
+
 func TestTheBackupThatRetiresAMasterOpensWithTheSharesInForce(t *testing.T) {
 	s := openCluster(t)
 	s.redeal(s.change(true, 2, "ada", "bo", "cy"))
