@@ -242,11 +242,19 @@ func TestLeaderChangeIsNoBlackout(t *testing.T) {
 
 // TestRemovedNode: its removal is a restriction like any other; it is refused, and leaves raft when its lease has run out.
 func TestRemovedNode(t *testing.T) {
+	t.Run("it is refused first", func(t *testing.T) { removeNode(t, 0) })
+	t.Run("it reports its removal first", func(t *testing.T) { removeNode(t, 1200*time.Millisecond) })
+}
+
+// removeNode has the leader apply the removal late, by delay.
+func removeNode(t *testing.T, delay time.Duration) {
 	inWorld(t, func(t *testing.T, w *world) {
 		first := w.form(4)
 		removed := w.nodes["n4"]
-		began := time.Now()
-		index := w.propose(first, "remove n4")
+		late := make(chan struct{})
+		first.reg.stall.Store(&late)
+		time.AfterFunc(delay, func() { close(late) })
+		index, began := w.propose(first, "remove n4"), time.Now()
 		ack := make(chan error, 1)
 		go func() { _, err := first.Leases.AwaitRestriction(t.Context(), index); ack <- err }()
 		w.within(waitTime+election, "the acknowledgement", func() bool {
@@ -258,7 +266,7 @@ func TestRemovedNode(t *testing.T) {
 		if err := <-ack; err != nil {
 			t.Fatal(err)
 		}
-		// Seldom it reports the entry before it is refused. Then it knows of its removal, and nobody waits for its lease.
+		// If it has reported the entry, it knows of its removal, and nobody waits for its lease.
 		if removed.Leases.Current().Valid() && removed.reg.applied() < index {
 			t.Error("acknowledged while it has a lease, and does not know")
 		}
