@@ -54,6 +54,9 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 	if err := r.demandContext(ctx, items); err != nil && !is(err, kind.NotFound) {
 		return nil, err
 	}
+	if err := r.asAsked(ctx); err != nil {
+		return nil, err
+	}
 	return r.each(ctx, http.StatusBadRequest, func(p *params) (object, error) {
 		req := &vaultpb.EncryptRequest{Name: r.key(), Plaintext: p.needed("plaintext"), Version: cmp.Or(p.number("key_version"), version)}
 		if req.Context, req.Bare = p.binding(); p.err != nil {
@@ -65,7 +68,10 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 				fresh.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
 			}
 			_, made := r.keys.CreateKey(ctx, fresh)
-			if fresh = nil; made == nil || is(made, kind.AlreadyExists) {
+			if is(made, kind.AlreadyExists) { // somebody was faster
+				made = r.asAsked(ctx)
+			}
+			if fresh = nil; made == nil {
 				reply, err = r.crypto.Encrypt(ctx, req)
 			} else if !is(made, kind.Denied) {
 				err = made

@@ -217,18 +217,44 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if errGet != nil || deleted(k) {
 		return nil, err
 	}
-	exportable := k.GetExportable() == "yes" || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil })
-	switch {
-	case req.GetClass() != "" && req.GetClass() != k.GetClass():
-		return nil, invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
-	case exportable && !req.GetExportable() && r.has("exportable"):
-		return nil, invalid("key %s exists, and is exportable or was exported; take another name", r.name)
-	case exportable && !req.GetExportable():
+	if err := r.contradicts(k); err != nil {
+		return nil, err
+	}
+	if leaves(k) && !req.GetExportable() {
 		r.warn("key %s already existed, and is exportable or was exported", r.name)
-	default:
+	} else {
 		r.warn("key %s already existed", r.name)
 	}
 	return r.describe(ctx, k, nil)
+}
+
+func leaves(k *vaultpb.Key) bool {
+	return k.GetExportable() == "yes" || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil })
+}
+
+// contradicts refuses a key that lacks a protection that the request names. Somebody else may have taken its name first.
+func (r *request) contradicts(k *vaultpb.Key) error {
+	switch class := r.text("class"); {
+	case class != "" && class != k.GetClass():
+		return invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
+	case r.has("exportable") && !r.flag("exportable") && leaves(k):
+		return invalid("key %s exists, and is exportable or was exported; take another name", r.name)
+	}
+	return nil
+}
+
+// asAsked is contradicts for the key of the request, if there is one. It costs a call only if the request names a protection.
+func (r *request) asAsked(ctx context.Context) error {
+	if !r.has("class") && !r.has("exportable") {
+		return nil
+	}
+	k, err := r.getKey(ctx)
+	if is(err, kind.NotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return r.contradicts(k)
 }
 
 func (r catalog) rotate(ctx context.Context) (any, error) {
@@ -442,9 +468,8 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 	if r.number("version") != 0 {
 		r.refuse("a version never changes: leave version out, and the import becomes the next one")
 	}
-	switch {
-	case r.err != nil:
-		err = r.err
+	switch err = cmp.Or(r.asAsked(ctx), r.err); {
+	case err != nil:
 	case public != nil:
 		_, err = r.keys.RotateKey(ctx, &vaultpb.RotateKeyRequest{RequestId: newID(), Name: r.key(), PublicKey: public})
 	default:

@@ -173,6 +173,13 @@ func TestACreationIsNotMetByAWeakerKey(t *testing.T) {
 	w.expect(200, "", "owner", "PUT", "transit/keys/k", `{"exportable": true}`)
 	w.expect(400, "exists, and is exportable", "owner", "PUT", "transit/keys/k", `{"exportable": false}`)
 	w.expect(400, "exists in class standard", "owner", "PUT", "transit/keys/k", `{"class": "public-trust"}`)
+	for _, way := range []string{"encrypt/k", "keys/k/import_version"} {
+		w.expect(400, "exists, and is exportable", "owner", "PUT", "transit/"+way, `{"plaintext": "", "ciphertext": "AAAA", "exportable": false}`)
+		w.expect(400, "exists in class standard", "owner", "PUT", "transit/"+way, `{"plaintext": "", "ciphertext": "AAAA", "class": "low"}`)
+	}
+	for range 2 { // makes it, and finds it
+		w.expect(200, "", "owner", "PUT", "transit/encrypt/new", `{"plaintext": "", "class": "standard", "exportable": false}`)
+	}
 	w.expect(200, "already existed, and is exportable", "owner", "PUT", "transit/keys/k", "")
 	w.expect(200, "already existed", "owner", "PUT", "transit/keys/k", `{"exportable": true, "class": "standard"}`)
 	to, err := x509.MarshalPKIXPublicKey(vaulttest.NewKey(t).Public())

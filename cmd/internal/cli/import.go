@@ -109,7 +109,9 @@ func keyImport(e *Env) *cobra.Command {
 	c.MarkFlagsMutuallyExclusive("in", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("import-key", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("form", "public-file")
-	c.MarkFlagsMutuallyExclusive("next-version", "public-file")
+	for _, ofKey := range []string{"public-file", "label", "description", "purpose", "link", "rotate-every", "activate-at", "deactivate-at"} {
+		c.MarkFlagsMutuallyExclusive("next-version", ofKey)
+	}
 	c.MarkFlagsMutuallyExclusive("in", "form") // the import key has a form
 	c.MarkFlagsRequiredTogether("in", "import-key")
 	return c
