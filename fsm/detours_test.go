@@ -21,7 +21,8 @@ func TestAKnownVersionBecomesPrimaryWithApproval(t *testing.T) {
 	s, id, with := cluster(t, true), fsm.KeyID(uuid("box")), "n1/"+uuid("import key")
 	s.must(guarded("guarded"))
 	s.must(fsm.ImportKey{Key: fsm.CreateKey{ID: id, Name: "box", Algorithm: "aes-256-gcm", Class: "guarded", Material: material(1)}, ImportKey: with})
-	s.approved(fsm.ImportVersion{Next: fsm.RotateKey{Name: "box", ID: id, Version: 2, Material: material(1)}, ImportKey: with}, custodian("bo"))
+	second := changed(material(1), func(m *fsm.Material) { m.PublicKey, m.Blob = nil, []byte("another secret") })
+	s.approved(fsm.ImportVersion{Next: fsm.RotateKey{Name: "box", ID: id, Version: 2, Material: second}, ImportKey: with}, custodian("bo"))
 	for _, v := range []fsm.Version{3, 4} {
 		s.must(fsm.RotateKey{Name: "box", ID: id, Version: v, Material: material(1)})
 	}

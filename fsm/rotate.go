@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -83,7 +84,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := x.untainted(c.Material); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), k.lacksMaterial(c.Material)); err != nil {
 			return err
 		}
 	}
@@ -97,12 +98,21 @@ func (c RotateKey) add(x *execution, from origin) error {
 	return nil
 }
 
+// lacksMaterial refuses what is a version already. Else the theft of one version would leave its twin in use.
+func (k Key) lacksMaterial(m Material) error {
+	hash := materialHash(m.PublicKey, m.Blob)
+	if i := slices.IndexFunc(k.Versions, func(v KeyVersion) bool { return bytes.Equal(materialHash(v.PublicKey, v.Blob), hash) }); i >= 0 {
+		return refuse(CodeExists, "version %d of key %s is this same key, and it is %s: store another one", k.Versions[i].Version, k.Name, k.Versions[i].State)
+	}
+	return nil
+}
+
 // checkRotation checks a further version's material. Exportability is decided when a key is made, and lost for good: no rotation brings it. Whoever
 // made the material read an older state, so it is made again.
 func (k Key) checkRotation(x *execution, m Material) error {
-	if k.PublicOnly {
-		if i := slices.IndexFunc(k.Versions, func(v KeyVersion) bool { return bytes.Equal(v.PublicKey, m.PublicKey) }); i >= 0 {
-			return refuse(CodeExists, "version %d of key %s is this same key, and it is %s: store another one", k.Versions[i].Version, k.Name, k.Versions[i].State)
+	if k.PublicOnly { // first, because a partner's stolen key is not ours to make anew
+		if err := k.lacksMaterial(m); err != nil {
+			return err
 		}
 	}
 	if err := m.check(x, k.Algorithm, k.Class, k.PublicOnly); err != nil {
