@@ -54,7 +54,7 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 	if err := r.demandContext(ctx, items); err != nil && !is(err, kind.NotFound) {
 		return nil, err
 	}
-	if err := r.asAsked(ctx); err != nil {
+	if err := asAsked(ctx, r); err != nil {
 		return nil, err
 	}
 	return r.each(ctx, http.StatusBadRequest, func(p *params) (object, error) {
@@ -69,7 +69,7 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 			}
 			_, made := r.keys.CreateKey(ctx, fresh)
 			if is(made, kind.AlreadyExists) { // somebody was faster
-				made = r.asAsked(ctx)
+				made = asAsked(ctx, r)
 			}
 			if fresh = nil; made == nil {
 				reply, err = r.crypto.Encrypt(ctx, req)

@@ -217,7 +217,7 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if errGet != nil || deleted(k) {
 		return nil, err
 	}
-	if err := r.contradicts(k); err != nil {
+	if err := contradicts(r.request, k); err != nil {
 		return nil, err
 	}
 	if leaves(k) && !req.GetExportable() {
@@ -233,7 +233,7 @@ func leaves(k *vaultpb.Key) bool {
 }
 
 // contradicts refuses a key that lacks a protection that the request names. Somebody else may have taken its name first.
-func (r *request) contradicts(k *vaultpb.Key) error {
+func contradicts(r *request, k *vaultpb.Key) error {
 	switch class := r.text("class"); {
 	case class != "" && class != k.GetClass():
 		return invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
@@ -244,7 +244,7 @@ func (r *request) contradicts(k *vaultpb.Key) error {
 }
 
 // asAsked is contradicts for the key of the request, if there is one. It costs a call only if the request names a protection.
-func (r *request) asAsked(ctx context.Context) error {
+func asAsked(ctx context.Context, r *request) error {
 	if !r.has("class") && !r.has("exportable") {
 		return nil
 	}
@@ -254,7 +254,7 @@ func (r *request) asAsked(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return r.contradicts(k)
+	return contradicts(r, k)
 }
 
 func (r catalog) rotate(ctx context.Context) (any, error) {
@@ -468,7 +468,7 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 	if r.number("version") != 0 {
 		r.refuse("a version never changes: leave version out, and the import becomes the next one")
 	}
-	switch err = cmp.Or(r.asAsked(ctx), r.err); {
+	switch err = cmp.Or(asAsked(ctx, r.request), r.err); {
 	case err != nil:
 	case public != nil:
 		_, err = r.keys.RotateKey(ctx, &vaultpb.RotateKeyRequest{RequestId: newID(), Name: r.key(), PublicKey: public})
