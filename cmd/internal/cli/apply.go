@@ -339,7 +339,7 @@ func (a *applier) write(ctx context.Context, s *step) (err error) {
 		reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: a.reason})
 	}
 	if l := want.Limit; err == nil && differs(specOf(reply.GetKey()).Limit, l) {
-		limit := &vaultpb.UseLimit{Operations: l.Operations, Bytes: l.Bytes, Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
+		limit := &vaultpb.UseLimit{Operations: uint64(l.Operations), Bytes: uint64(l.Bytes), Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
 		reply, err = c.SetBudget(ctx, &vaultpb.SetBudgetRequest{Name: s.Name, Limit: limit})
 	}
 	if err != nil || proto.Size(edit) == 0 {

@@ -164,6 +164,8 @@ func (j job) validate() error {
 		return errors.New("the label users says who may use a key; change it with conclave apply, which shows who gains and who loses")
 	case j.Action == "label" && len(j.Set)+len(j.Remove) == 0:
 		return errors.New("--set or --remove is needed; --label only chooses keys")
+	case slices.ContainsFunc(j.Remove, func(name string) bool { return strings.Contains(name, "=") }):
+		return errors.New("--remove takes the name of a label, without a value; --label name=value chooses the keys")
 	case slices.ContainsFunc(j.Remove, func(name string) bool { _, both := j.Set[name]; return both }):
 		return errors.New("--set and --remove name the same label")
 	case (j.Action == "suspend" || j.Action == "resume") && strings.TrimSpace(j.Reason) == "":

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"regexp"
@@ -25,7 +26,7 @@ import (
 // maxPEM bounds a request, a certificate or a chain that is read from a file.
 const maxPEM = 128 << 10
 
-// readText reads such a file as UTF-8, in whatever form it was saved. DER stays as it is. It is for what goes to a node, so a private key is refused.
+// readText reads such a file as UTF-8, in whatever form it was saved. A certificate in DER becomes PEM, and other DER stays. It is for what goes to a node, so a private key is refused.
 func readText(e *Env, path, instead string) ([]byte, error) {
 	file, err := e.readInput(path, maxPEM, instead)
 	if err != nil {
@@ -37,6 +38,9 @@ func readText(e *Env, path, instead string) ([]byte, error) {
 	}
 	if _, err := textfile.PEM(file); err != nil {
 		return nil, badArgument(path+": "+err.Error(), "")
+	}
+	if _, err := x509.ParseCertificate(file); err == nil {
+		return certificatePEM(file), nil
 	}
 	return textfile.Unmarked(file), nil
 }

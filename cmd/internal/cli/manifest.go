@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,10 +42,23 @@ type keySpec struct {
 }
 
 type limitSpec struct {
-	Operations uint64   `json:"operations,omitzero" yaml:"operations"`
-	Bytes      uint64   `json:"bytes,omitzero" yaml:"bytes"`
-	Per        specSpan `json:"per,omitzero" yaml:"per"`
-	Exact      bool     `json:"exact,omitzero" yaml:"exact"`
+	Operations specCount `json:"operations,omitzero" yaml:"operations"`
+	Bytes      specCount `json:"bytes,omitzero" yaml:"bytes"`
+	Per        specSpan  `json:"per,omitzero" yaml:"per"`
+	Exact      bool      `json:"exact,omitzero" yaml:"exact"`
+}
+
+// specCount is a whole number in decimal. YAML would read 100.000 as 100, and 010 as 8.
+type specCount uint64
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (c *specCount) UnmarshalYAML(n *yaml.Node) error {
+	digits := strings.ReplaceAll(n.Value, "_", "")
+	count, err := strconv.ParseUint(digits, 10, 64)
+	if *c = specCount(count); err != nil || strconv.FormatUint(count, 10) != digits {
+		return fmt.Errorf("line %d: %.40q is no whole number like 100000", n.Line, n.Value)
+	}
+	return nil
 }
 
 // specSpan is a duration as people write it: 90d.
@@ -75,7 +89,7 @@ func specOf(k *vaultpb.Key) keySpec {
 		s.Links = append(s.Links, l.GetKind()+"="+l.GetTarget())
 	}
 	if l := k.GetBudget().GetLimit(); l != nil {
-		s.Limit = &limitSpec{l.GetOperations(), l.GetBytes(), specSpan(l.GetPer().AsDuration()), l.GetExact()}
+		s.Limit = &limitSpec{specCount(l.GetOperations()), specCount(l.GetBytes()), specSpan(l.GetPer().AsDuration()), l.GetExact()}
 	}
 	return s
 }

@@ -49,6 +49,9 @@ func publicKeyOf(file []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cert, err := x509.ParseCertificate(file); err == nil {
+		return subjectPublicKey(cert.RawSubjectPublicKeyInfo)
+	}
 	if len(blocks) == 0 {
 		text := textfile.Unmarked(file)
 		key, _, _, _, err := ssh.ParseAuthorizedKey(text)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -11,13 +10,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
-	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/hsm/soft"
-	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -86,47 +81,6 @@ func (e *Env) stream(path string, write func(io.Writer) error) error {
 		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten", "another --out, or remove the file")
 	}
 	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
-}
-
-// holdsSecret reports whether a file begins like one that nobody can make again.
-func holdsSecret(path string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return false
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	start, _ := io.ReadAll(io.LimitReader(f, 128)) // 64 characters, also in UTF-16
-	head := textfile.Unmarked(start)
-	defer clear(start)
-	defer clear(head)
-	head = head[:min(len(head), 64)]
-	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
-	return backup || privateDER(head) || warrant.LooksLikeToken(string(head)) || slices.ContainsFunc([]string{"PRIVATE KEY-----", `"conclave_identity"`, "BEGIN AGE ENCRYPTED", soft.Magic}, func(mark string) bool {
-		return bytes.Contains(head, []byte(mark))
-	})
-}
-
-// notPrivate refuses a file that is about to be sent and has a private key in it.
-func notPrivate(path string, file []byte, instead string) error {
-	text := bytes.ReplaceAll(file, []byte{0}, nil) // also in UTF-16
-	defer clear(text)
-	if privateDER(file) || bytes.Contains(text, []byte("PRIVATE KEY")) {
-		return badArgument(path+" holds a private key, which is not sent", instead)
-	}
-	return nil
-}
-
-// privateDER reports whether a file begins like a private key in PKCS #8, PKCS #1 or SEC 1: a sequence whose first member is the version 0 or 1.
-// No certificate, request or signature begins so.
-func privateDER(head []byte) bool {
-	if len(head) < 8 || head[0] != 0x30 || head[1] > 0x82 {
-		return false
-	}
-	first := head[2+max(0, int(head[1])-0x80):]
-	return first[0] == 2 && first[1] == 1 && first[2] <= 1
 }
 
 // sameFile reports whether two paths lead to one file, which need not be there yet.

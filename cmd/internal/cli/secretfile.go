@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
+)
+
+// privatePEM finds a key anywhere in a file: tools write parameters, attributes or a chain before it.
+var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
+
+// secretMarks stand in the first 64 bytes of files with secrets.
+var secretMarks = []string{
+	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", soft.Magic,
+	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
+	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
+}
+
+// holdsSecret reports whether a file looks like one that nobody can make again. A raw secret, or a PIN, cannot be told from other bytes.
+func holdsSecret(path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	start, _ := io.ReadAll(io.LimitReader(f, maxPEM))
+	text := textfile.Unmarked(start)
+	defer clear(start)
+	defer clear(text)
+	head := text[:min(len(text), 64)]
+	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
+	return backup || isPrivateKey(start) || warrant.LooksLikeToken(string(head)) ||
+		slices.ContainsFunc(secretMarks, func(mark string) bool { return bytes.Contains(head, []byte(mark)) })
+}
+
+// notPrivate refuses a file that is about to be sent and has a private key in it.
+func notPrivate(path string, file []byte, instead string) error {
+	if isPrivateKey(file) {
+		return badArgument(path+" holds a private key, which is not sent", instead)
+	}
+	return nil
+}
+
+func isPrivateKey(file []byte) bool {
+	text := bytes.ReplaceAll(file, []byte{0}, nil) // also in UTF-16
+	defer clear(text)
+	return privateDER(file) || privatePEM.Match(text)
+}
+
+// privateDER reports whether a file begins like PKCS #8, PKCS #1, SEC 1 or PKCS #12: a sequence whose first member is a version up to 3.
+// No certificate, request or signature begins so.
+func privateDER(head []byte) bool {
+	if len(head) < 8 || head[0] != 0x30 || head[1] > 0x82 {
+		return false
+	}
+	first := head[2+max(0, int(head[1])-0x80):]
+	return first[0] == 2 && first[1] == 1 && first[2] <= 3
+}
