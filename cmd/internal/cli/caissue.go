@@ -333,6 +333,9 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 		return nil, badArgument(fmt.Sprintf("%s holds no certificate, and is not overwritten: %v", file, err), "another --out")
 	}
 	leaf := shown[0]
+	if leaf.IsCA {
+		return nil, badArgument(file+" holds the certificate of an authority, and is not overwritten", "another --out, or remove the file")
+	}
 	// The cluster forgets a revocation some days after the certificate's end. Without this note cron would then have a stolen key certified again.
 	serial, note := leaf.SerialNumber.Text(16), h.prefix+".revoked"
 	if noted, err := os.ReadFile(note); err == nil {
@@ -343,6 +346,8 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	}
 	had, err := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: h.order.GetName(), Serial: serial})
 	switch {
+	case kind.Of(err) == kind.NotFound && time.Now().Before(leaf.NotAfter) && !h.sharesAName(leaf):
+		return nil, badArgument(file+" holds another issuer's certificate for other names, and is not overwritten", "another --out, or remove the file")
 	case kind.Of(err) == kind.NotFound: // it has ended, or is another authority's
 		return nil, nil
 	case err != nil:
@@ -369,6 +374,21 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 		return nil, nil
 	}
 	return had, nil
+}
+
+// sharesAName reports whether a certificate is for one of the names that are asked for. Without any, the template chooses them, and it may be.
+func (h *holding) sharesAName(c *x509.Certificate) bool {
+	has := slices.Concat(c.DNSNames, c.EmailAddresses, []string{c.Subject.CommonName})
+	for _, ip := range c.IPAddresses {
+		has = append(has, ip.String())
+	}
+	for _, uri := range c.URIs {
+		has = append(has, uri.String())
+	}
+	return len(h.order.GetNames()) == 0 || slices.ContainsFunc(h.order.GetNames(), func(name string) bool {
+		_, value, _ := strings.Cut(name, ":")
+		return slices.ContainsFunc(has, func(one string) bool { return strings.EqualFold(one, value) })
+	})
 }
 
 // lacksKeyOf reports whether the key's file is gone or has another key, as after a renewal that made a new one and then failed.

@@ -119,6 +119,9 @@ func keyImport(e *Env) *cobra.Command {
 
 // checkMaterial refuses what no node would take, before an import key is made or spent for it.
 func checkMaterial(algorithm string, material []byte) error {
+	if family := hsm.Algorithm(algorithm).Family(); (family == hsm.FamilyCipher || family == hsm.FamilyMAC) && privateDER(material) {
+		return badArgument("the file is a private key, and "+algorithm+" takes a raw secret", "the --algorithm of that key")
+	}
 	alg := hsm.Algorithm(algorithm)
 	err := soft.CheckImport(alg, material)
 	switch {

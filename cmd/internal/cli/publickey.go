@@ -63,6 +63,9 @@ func publicKeyOf(file []byte) ([]byte, error) {
 		}
 		return publicKeyOfSSH(key)
 	}
+	if all, _ := textfile.Certificates(file); len(all) == len(blocks) && textfile.OneWithChain(all) == nil {
+		blocks = blocks[:1]
+	}
 	if len(blocks) > 1 || sshKey.Match(textfile.Unmarked(file)) {
 		return nil, errSeveralKeys
 	}
