@@ -443,32 +443,3 @@ func materialHash(public, blob []byte) []byte {
 func (s *State) countKey(class string, by int) {
 	s.perClass.Set(class, s.Classes().Count(class)+by)
 }
-
-// SamePrivateKey lists other keys that can be used, or come into use again, and have the material of a version that is compromised here, as when one file was
-// imported twice. It looks at every key. A secret key is known by its wrapped form, as in materialHash.
-func (k Key) SamePrivateKey(s *State) (others []KeyName) {
-	known := map[string]bool{}
-	mark := func(v KeyVersion) []byte {
-		if len(v.PublicKey) > 0 {
-			return v.PublicKey
-		}
-		return v.Blob
-	}
-	for _, v := range k.Versions {
-		if v.underlying() == StateCompromised && len(mark(v)) > 0 {
-			known[string(mark(v))] = true
-		}
-	}
-	if len(known) == 0 {
-		return nil
-	}
-	s.keys.Scan(func(name KeyName, other *Key) bool {
-		if name != k.Name && slices.ContainsFunc(other.Versions, func(v KeyVersion) bool {
-			return v.underlying() < StateDeactivated && known[string(mark(v))]
-		}) {
-			others = append(others, name)
-		}
-		return true
-	})
-	return others
-}

@@ -48,7 +48,12 @@ func (s keysServer) CreateKey(ctx context.Context, r *vaultpb.CreateKeyRequest) 
 // GetKey implements vaultpb.KeysServer.
 func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		return s.keyReply(s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetName())))
+		k, index, err := s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetName()))
+		reply, err := s.keyReply(k, index, err)
+		if err == nil && r.GetTwins() {
+			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)
+		}
+		return reply, err
 	})
 }
 

@@ -3,6 +3,7 @@ package vault
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -280,6 +281,9 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		alg = hsm.Algorithm(s.Key.Algorithm)
 		if err := in.Validate(alg); err != nil {
 			return s, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		}
+		if s.Warning == "" && fsm.ReportedCompromised(cr.plane.State(), sha256.Sum256(s.Version.PublicKey)) {
+			s.Warning = "the same key is recorded as compromised under another name: do not rely on what was made with it since"
 		}
 		tried[s.Version.Version] = s.Version.PublicKey
 		return s, hsm.Verify(alg, in, s.Version.PublicKey, signature)

@@ -789,6 +789,7 @@ func (x *ExportKeyReply) GetIndex() uint64 {
 type GetKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Twins         bool                   `protobuf:"varint,2,opt,name=twins,proto3" json:"twins,omitempty"` // fill in KeyReply.same_private_key; for a compromised key that looks at every key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -828,6 +829,13 @@ func (x *GetKeyRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *GetKeyRequest) GetTwins() bool {
+	if x != nil {
+		return x.Twins
+	}
+	return false
 }
 
 type ListKeysRequest struct {
@@ -1592,7 +1600,7 @@ type KeyReply struct {
 	Key            *Key                   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                          // consistency token: the log index that the answer reflects
 	StillAdmitted  []*StillAdmitted       `protobuf:"bytes,3,rep,name=still_admitted,json=stillAdmitted,proto3" json:"still_admitted,omitempty"`      // after an update that took users from the label: who of them may use the key all the same
-	SamePrivateKey []string               `protobuf:"bytes,4,rep,name=same_private_key,json=samePrivateKey,proto3" json:"same_private_key,omitempty"` // after a compromise: other keys with the same private half, by their public one, that can still be used
+	SamePrivateKey []string               `protobuf:"bytes,4,rep,name=same_private_key,json=samePrivateKey,proto3" json:"same_private_key,omitempty"` // of ChangeKey, and of GetKey with twins, for a compromised key: the others with the same material that still count
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -19722,9 +19730,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10recipient_sha256\x18\x05 \x01(\tR\x0frecipientSha256\x12\x18\n" +
 	"\awrapped\x18\x06 \x01(\fR\awrapped\x12\x12\n" +
 	"\x04node\x18\a \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\b \x01(\x04R\x05index\"#\n" +
+	"\x05index\x18\b \x01(\x04R\x05index\"9\n" +
 	"\rGetKeyRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xa5\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xa5\x02\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +

@@ -182,6 +182,27 @@ func TestEachRule(t *testing.T) {
 	})
 }
 
+// TestATwinOfAStolenKey is told of until it is reported too.
+func TestATwinOfAStolenKey(t *testing.T) {
+	c := vaulttest.Start(t, "n1")
+	n1 := c.Node("n1")
+	k, _, err := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), vault.NewKey{Name: "own", Algorithm: hsm.ECDSAP256})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Propose(fsm.ImportPublicKey{Key: fsm.CreateKey{ID: fsm.KeyID(vaulttest.Request()), Name: "copy", Algorithm: k.Algorithm, Material: fsm.Material{PublicKey: k.Versions[0].PublicKey}}})
+	states := []*fsm.State{n1.Replica.State()}
+	for _, name := range []fsm.KeyName{"own", "copy"} {
+		c.Propose(fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"})
+		states = append(states, n1.Replica.State())
+	}
+	play(t, alert.Facts{Now: states[2].Time(), State: states[0], Complete: true}, func(n *node) {
+		n.after(same, time.Hour, "")
+		n.after(func() { n.facts.State = states[1] }, time.Hour, "+keys-stolen-twins")
+		n.after(func() { n.facts.State = states[2] }, time.Hour, "-keys-stolen-twins")
+	})
+}
+
 func TestMerge(t *testing.T) {
 	raised := map[string][]alert.Alert{
 		"n1": {{Name: "drills-overdue", Since: 2}, {Name: "node-alone"}, {Name: "refusals-repeated"}, {Name: "of-a-later-release"}},

@@ -80,6 +80,7 @@ type incident struct {
 	reason   string
 	occurred *timestamppb.Timestamp
 	steps    []any
+	twins    *vaultpb.KeyReply // the latest answer that named other keys with the same material
 }
 
 func incidentCommand(e *Env) *cobra.Command {
@@ -107,11 +108,11 @@ With --reason it takes the steps, and asks before each: it suspends the key, rec
 
 // run suspends before it reads the logs, which may take long.
 func (in *incident) run(ctx context.Context, name string, back trial) error {
-	reply, err := in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
+	reply, err := in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name, Twins: true})
 	if err != nil {
 		return err
 	}
-	in.key = reply.GetKey()
+	in.key, in.twins = reply.GetKey(), reply
 	err = in.step(ctx, "suspend", in.has("active", "deactivated") && in.key.GetState() != "suspended", "key suspend "+name+" --reason TEXT", "Key "+name+" stops on every node; conclave key resume undoes it.",
 		in.change(ctx, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: in.reason}))
 	if err != nil {
@@ -145,7 +146,10 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	default:
 		in.yours("replace", "make every MAC anew that is still relied on: conclave mac "+name)
 	}
-	record = record.with("steps", in.steps)
+	if record = record.with("steps", in.steps); len(in.twins.GetSamePrivateKey()) > 0 {
+		warnOfTwins(in.env, in.twins)
+		record = record.with("same_key", in.twins.GetSamePrivateKey())
+	}
 	if in.env.structured() {
 		return errors.Join(err, in.env.Print(record))
 	}
@@ -255,8 +259,8 @@ func (in *incident) step(ctx context.Context, name string, needed bool, command,
 		return err
 	}
 	in.key, state = reply.GetKey(), "done"
-	if same := reply.GetSamePrivateKey(); len(same) > 0 {
-		in.env.say("warning: the same key is here as %s, too, where it still counts: revoke that as well", strings.Join(same, ", "))
+	if len(reply.GetSamePrivateKey()) > 0 {
+		in.twins = reply
 	}
 	return nil
 }

@@ -171,7 +171,9 @@ func algorithms() []string {
 
 func keyGet(e *Env) *cobra.Command {
 	c := keyArg(e, "get", "Show a key and its versions", func(cmd *cobra.Command, c *client.Client, name string) error {
-		return e.show(c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name}))
+		reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name, Twins: true})
+		warnOfTwins(e, reply)
+		return e.show(reply, err)
 	})
 	c.Long = c.Short + `.
 

@@ -79,9 +79,7 @@ func keyChange(e *Env, ch change) *cobra.Command {
 		} else if err == nil && ch.restricts && !e.structured() {
 			e.say("in force on every node")
 		}
-		if same := reply.GetSamePrivateKey(); len(same) > 0 {
-			e.say("warning: the same key is here as %s, too, where it still counts: revoke that as well", strings.Join(same, ", "))
-		}
+		warnOfTwins(e, reply)
 		return e.show(reply, err)
 	})
 	versionFlag(e, c, &req.Version, "only this version; without it the whole key")
@@ -109,4 +107,10 @@ func keyChange(e *Env, ch change) *cobra.Command {
 		c.Flags().Var(period{&req.After}, "after", "how long it stays scheduled, for example 7d; without it the minimum of its class")
 	}
 	return c
+}
+
+func warnOfTwins(e *Env, reply *vaultpb.KeyReply) {
+	if same := reply.GetSamePrivateKey(); len(same) > 0 {
+		e.say("warning: the same key is here as %s, too, where it still counts: revoke that as well", strings.Join(same, ", "))
+	}
 }

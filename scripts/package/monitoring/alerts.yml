@@ -311,6 +311,14 @@ groups:
           summary: Keys are deactivated within 30 days, and no new version follows.
           description: Run conclave alerts as an auditor or administrator.
 
+      - alert: ConclaveKeysStolenTwins
+        expr: max by (job) (conclave_alert{name="keys-stolen-twins"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Keys that still count are the same as a compromised one.
+          description: Run conclave help stolen-key.
+
       - alert: ConclaveIssuersEnding
         expr: max by (job) (conclave_alert{name="issuers-ending"}) == 1
         for: 15m

@@ -312,6 +312,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="clock-wrong"}', values: 1+0x10 0+0x60}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="refusals-repeated"}', values: 1+0x10 0+0x60}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-ending"}', values: 1+0x70}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-stolen-twins"}', values: 1+0x70}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-ending"}', values: 1+0x70}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-distrusted"}', values: 1+0x70}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="reviews-overdue"}', values: 1+0x70}
@@ -329,6 +330,7 @@ tests:
         eval_time: 65m
         exp_samples:
           - {labels: '{alertname="ConclaveKeysEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveKeysStolenTwins"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersEnding"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersDistrusted"}', value: 1}
           - {labels: '{alertname="ConclaveReviewsOverdue"}', value: 1}
