@@ -3,7 +3,6 @@ package vault
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -282,7 +281,7 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		if err := in.Validate(alg); err != nil {
 			return s, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
-		if s.Warning == "" && fsm.ReportedCompromised(cr.plane.State(), sha256.Sum256(s.Version.PublicKey)) {
+		if s.Warning == "" && fsm.CompromisedPair(cr.plane.State(), s.Version.PublicKey) { // not for a partner's key: some doors refuse on a warning
 			s.Warning = "the same key is recorded as compromised under another name: do not rely on what was made with it since"
 		}
 		tried[s.Version.Version] = s.Version.PublicKey
