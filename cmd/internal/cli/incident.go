@@ -131,6 +131,7 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	}
 	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign && in.key.GetIssues() != string(fsm.IssuesX509) {
 		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
+		in.shutOut(ctx)
 	}
 	switch {
 	case in.key.GetIssues() == string(fsm.IssuesX509):
@@ -160,6 +161,22 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 // yours notes a step that is left to a person.
 func (in *incident) yours(step, command string) {
 	in.steps = append(in.steps, object{{"step", step}, {"state", "yours"}, {"command", command}})
+}
+
+// shutOut notes the rules of trust that believe a stolen key. The key of an authority from elsewhere may be here as an ordinary one.
+func (in *incident) shutOut(ctx context.Context) {
+	trusted, _ := in.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}) // without the right to look there is nothing to say
+	for _, rule := range trusted.GetItems() {
+		if rule.GetWarning() == "" {
+			continue
+		}
+		in.env.say("warning: %s", rule.GetWarning())
+		if rule.GetProvider() != nil {
+			in.yours("shut out", "conclave provider remove "+rule.GetName()+"   # or give it another --ca")
+		} else {
+			in.yours("shut out", "conclave pki distrust "+rule.GetName()+"   # stops honest clients too; or give the rule another --ca")
+		}
+	}
 }
 
 // replaceAuthority notes what ends the trust in an authority: verifiers do not see a key's state. It is left to a person, because it stops every server below.
