@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -24,11 +25,11 @@ func caSSH(e *Env) *cobra.Command {
 	req := &vaultpb.IssueSSHRequest{}
 	var file, out string
 	c := ofIssuer(e, "ssh NAME", "Get an SSH certificate for a user's or a host's public key", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		text, err := readText(e, file, "give one public key")
+		text, err := e.readInput(file, maxPEM, "give one public key")
 		if err != nil {
 			return err
 		}
-		if !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
+		if text = textfile.Unmarked(text); !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
 			return badArgument(file+" holds no public key of OpenSSH", "the file whose name ends in .pub")
 		}
 		if out == "" && file != standardStream {
