@@ -84,7 +84,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := cmp.Or(x.untainted(c.Material), k.lacksMaterial(c.Material)); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), k.refuseTwin(c.Material)); err != nil {
 			return err
 		}
 	}
@@ -98,8 +98,8 @@ func (c RotateKey) add(x *execution, from origin) error {
 	return nil
 }
 
-// lacksMaterial refuses what is a version already. Else the theft of one version would leave its twin in use.
-func (k Key) lacksMaterial(m Material) error {
+// refuseTwin refuses what is a version already. Else the theft of one version would leave its twin in use.
+func (k Key) refuseTwin(m Material) error {
 	hash := materialHash(m.PublicKey, m.Blob)
 	if i := slices.IndexFunc(k.Versions, func(v KeyVersion) bool { return bytes.Equal(materialHash(v.PublicKey, v.Blob), hash) }); i >= 0 {
 		return refuse(CodeExists, "version %d of key %s is this same key, and it is %s: store another one", k.Versions[i].Version, k.Name, k.Versions[i].State)
@@ -111,7 +111,7 @@ func (k Key) lacksMaterial(m Material) error {
 // made the material read an older state, so it is made again.
 func (k Key) checkRotation(x *execution, m Material) error {
 	if k.PublicOnly { // first, because a partner's stolen key is not ours to make anew
-		if err := k.lacksMaterial(m); err != nil {
+		if err := k.refuseTwin(m); err != nil {
 			return err
 		}
 	}

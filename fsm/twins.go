@@ -3,7 +3,7 @@ package fsm
 import "slices"
 
 // Twins are keys with the same material, as when one file was imported twice. A compromise is about one key, and whoever reports it may have no right to the
-// others. So they go on until somebody reports them too, and everybody who can is told.
+// others. So they work until they are reported too. An alert and warnings ask for that.
 
 // SamePrivateKey lists the other keys that still count and have the material of a version that is compromised here. It looks at every key, if there is such a version.
 func (k Key) SamePrivateKey(s *State) []KeyName {
@@ -44,7 +44,7 @@ func twinsOf(s *State, stolen map[string]bool) (names []KeyName) {
 	return names
 }
 
-// mark is what materialHash hashes.
+// mark is the same for twins: the public half, or else the wrapped secret. See materialHash.
 func (v *KeyVersion) mark() []byte {
 	if len(v.PublicKey) > 0 {
 		return v.PublicKey

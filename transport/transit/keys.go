@@ -220,7 +220,7 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if err := contradicts(r.request, k); err != nil {
 		return nil, err
 	}
-	if leaves(k) && !req.GetExportable() {
+	if mayBeOutside(k) && !req.GetExportable() {
 		r.warn("key %s already existed, and is exportable or was exported", r.name)
 	} else {
 		r.warn("key %s already existed", r.name)
@@ -228,7 +228,8 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	return r.describe(ctx, k, nil)
 }
 
-func leaves(k *vaultpb.Key) bool {
+// mayBeOutside reports whether a key can be exported, or was.
+func mayBeOutside(k *vaultpb.Key) bool {
 	return k.GetExportable() == "yes" || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil })
 }
 
@@ -237,13 +238,13 @@ func contradicts(r *request, k *vaultpb.Key) error {
 	switch class := r.text("class"); {
 	case class != "" && class != k.GetClass():
 		return invalid("key %s exists in class %s; take another name, or have it moved: conclave key set-class", r.name, k.GetClass())
-	case r.has("exportable") && !r.flag("exportable") && leaves(k):
+	case r.has("exportable") && !r.flag("exportable") && mayBeOutside(k):
 		return invalid("key %s exists, and is exportable or was exported; take another name", r.name)
 	}
 	return nil
 }
 
-// asAsked is contradicts for the key of the request, if there is one. It costs a call only if the request names a protection.
+// asAsked refuses the key of the request if it exists and contradicts it. It costs a call only if the request names a protection.
 func asAsked(ctx context.Context, r *request) error {
 	if !r.has("class") && !r.has("exportable") {
 		return nil

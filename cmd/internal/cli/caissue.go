@@ -376,7 +376,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	return had, nil
 }
 
-// sharesAName reports whether a certificate is for one of the names that are asked for. Without any, the template chooses them, and it may be.
+// sharesAName reports whether a certificate is for one of the names that are asked for. It is true if none is asked for, because the template then chooses them.
 func (h *holding) sharesAName(c *x509.Certificate) bool {
 	has := slices.Concat(c.DNSNames, c.EmailAddresses, []string{c.Subject.CommonName})
 	for _, ip := range c.IPAddresses {

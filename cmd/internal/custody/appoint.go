@@ -44,7 +44,7 @@ type Candidate struct {
 func ReadCandidate(text []byte) (Candidate, error) {
 	block, err := textfile.One(text)
 	if err != nil || block.Type != "CERTIFICATE REQUEST" {
-		return Candidate{}, errors.New("it is no certificate request, or more than one: the new administrator makes one with: conclave pki request")
+		return Candidate{}, errors.New("it is no certificate request, or more than one; the new administrator makes one with: conclave pki request")
 	}
 	r, err := pki.ParseRequest(block.Bytes)
 	if err != nil {
