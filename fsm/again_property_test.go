@@ -17,7 +17,7 @@ func anyOrder(r *rand.Rand, k fsm.Key, now fsm.Time) fsm.Command {
 	switch n := r.IntN(len(actions) + 4); n - len(actions) {
 	case 0:
 		next := len(k.Versions) + 1
-		return fsm.RotateKey{ID: k.ID, Name: "k", Version: fsm.Version(next), Material: material(1), ActivateAt: later * fsm.Time(r.IntN(2))}
+		return fsm.RotateKey{ID: k.ID, Name: "k", Version: fsm.Version(next), Material: ownMaterial(next), ActivateAt: later * fsm.Time(r.IntN(2))}
 	case 1:
 		return fsm.UpdateKey{Name: "k", Primary: version}
 	case 2, 3:
@@ -129,7 +129,7 @@ func TestASuspendedKeyStaysOutOfUse(t *testing.T) {
 	for seed := range uint64(500) {
 		r, s := rand.New(rand.NewPCG(seed, 0)), *start
 		s.m = fsm.Continue(start.m.State())
-		s.must(fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: material(1), ActivateAt: s.clock.Add(time.Hour)})
+		s.must(fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: ownMaterial(2), ActivateAt: s.clock.Add(time.Hour)})
 		s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "theft"})
 		for range 8 {
 			c := anyOrder(r, s.key("k"), s.clock)

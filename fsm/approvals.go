@@ -193,7 +193,7 @@ func (as Approvals) recorded(who Actor, serial string, key Fingerprint) (Member,
 		return Member{Who: WhoOf(who)}, known && who == ActorOf(as.state.cluster.ID, RoleCustodian, string(name))
 	}
 	c := as.state.CertificateRecord(serial)
-	if c == nil || c.Token != nil || c.Key != key || !c.valid(as.state.now) || who != ActorOf(as.state.cluster.ID, c.Role, c.Name) {
+	if c == nil || c.Token != nil || c.Key != key || !c.valid(as.state.now) || Stolen(as.state, key) || who != ActorOf(as.state.cluster.ID, c.Role, c.Name) {
 		return Member{}, false
 	}
 	return Member{WhoOf(who), c.origin()}, true

@@ -73,6 +73,9 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 	if err := c.checkHolder(x); err != nil {
 		return err
 	}
+	if Stolen(x.state, c.Certificate.Key) || token != nil && Stolen(x.state, token.ClientKey) {
+		return refuse(CodeState, "the client's key is recorded as compromised here: make another key")
+	}
 	// A certificate counts from when it is recorded, and an administrator's is recorded whatever the time in its request. So one that begins later would last longer than approvers read.
 	if ahead := c.Certificate.NotBefore.After(x.state.now.Add(RequestHorizon)); ahead && !x.alone && x.state.Approvals().Rule(approveGrant).Quorum > 0 {
 		return invalid("certificates need approval, and this one begins more than %s ahead of the cluster: check the client's clock, and the nodes' (conclave status)", RequestHorizon)

@@ -147,7 +147,7 @@ func (p position) after(c fsm.Command) (position, fsm.Needs, bool) {
 				return p, fsm.Needs{}, true
 			}
 			var ok bool
-			if p, _, ok = p.after(fsm.ExecuteDue{Due: due[0], Material: material(1)}); !ok {
+			if p, _, ok = p.after(fsm.ExecuteDue{Due: due[0], Material: ownMaterial(due[0])}); !ok {
 				return p, fsm.Needs{}, false
 			}
 		}
@@ -204,7 +204,7 @@ func (p position) moves() []fsm.Command {
 	next := fsm.Version(len(k.Versions) + 1)
 	for _, at := range []fsm.Time{0, soon} {
 		for _, suspended := range []bool{false, true} {
-			all = append(all, fsm.RotateKey{Name: k.Name, ID: k.ID, Version: next, Material: material(1), ActivateAt: at, Suspended: suspended})
+			all = append(all, fsm.RotateKey{Name: k.Name, ID: k.ID, Version: next, Material: ownMaterial(next), ActivateAt: at, Suspended: suspended})
 		}
 	}
 	for v := range next { // 0 is the whole key

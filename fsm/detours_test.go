@@ -24,7 +24,7 @@ func TestAKnownVersionBecomesPrimaryWithApproval(t *testing.T) {
 	second := changed(material(1), func(m *fsm.Material) { m.PublicKey, m.Blob = nil, []byte("another secret") })
 	s.approved(fsm.ImportVersion{Next: fsm.RotateKey{Name: "box", ID: id, Version: 2, Material: second}, ImportKey: with}, custodian("bo"))
 	for _, v := range []fsm.Version{3, 4} {
-		s.must(fsm.RotateKey{Name: "box", ID: id, Version: v, Material: material(1)})
+		s.must(fsm.RotateKey{Name: "box", ID: id, Version: v, Material: ownMaterial(v)})
 	}
 	s.must(fsm.UpdateKey{Name: "box", Primary: 3})
 	s.approved(fsm.UpdateKey{Name: "box", Primary: 2}, custodian("bo"))
@@ -108,7 +108,7 @@ func TestAWaitingVersionEndsNoSuspension(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			s := cluster(t, true)
 			_, id := s.asking("resume")
-			s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: material(1), ActivateAt: s.clock.Add(30 * time.Minute)})
+			s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: ownMaterial(2), ActivateAt: s.clock.Add(30 * time.Minute)})
 			var detour fsm.Command = fsm.UpdateKey{Name: "k", Version: 2, ActivateAt: new(s.clock.Add(20 * time.Minute))}
 			if way == "an earlier date" {
 				s.must(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionSuspend, Reason: "doubt"})
@@ -159,7 +159,7 @@ func TestAnExportAfterTheRecipientPeriodIsAnException(t *testing.T) {
 func TestAnotherPrimaryEndsNoSuspension(t *testing.T) {
 	s := cluster(t, true)
 	_, id := s.asking("resume")
-	s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: material(1)})
+	s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: ownMaterial(2)})
 	s.must(fsm.ChangeKey{Name: "k", Version: 2, Action: fsm.ActionSuspend, Reason: "doubt"})
 	s.must(fsm.UpdateKey{Name: "k", Primary: 2, Description: new("it stays suspended")})
 	detour := fsm.UpdateKey{Name: "k", Primary: 1}
@@ -188,8 +188,8 @@ func TestANewVersionEndsTheSuspensionOfStolenOnes(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			s := cluster(t, true)
 			_, id := s.asking("resume")
-			s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: material(1)})
-			rotate := fsm.RotateKey{Name: "k", ID: id, Version: 3, Material: material(1)}
+			s.must(fsm.RotateKey{Name: "k", ID: id, Version: 2, Material: ownMaterial(2)})
+			rotate := fsm.RotateKey{Name: "k", ID: id, Version: 3, Material: ownMaterial(3)}
 			planned, back := rotate, fsm.Command(rotate)
 			planned.ActivateAt = s.clock.Add(30 * time.Minute)
 			stays := []bool{false, false}

@@ -306,10 +306,14 @@ func firstHeldByName(s *State) (name KeyName) {
 	return name
 }
 
-// Permit is PermitFor with what the state says beyond the key: a key that is held is used for nothing but a look at old signatures.
+// Permit is PermitFor with what the state says beyond the key: a theft under another name, a lockdown, a hold.
+// A key that is held is used for nothing but a look at old signatures.
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
 	class, _ := s.Classes().Get(k.Class)
 	p := PermitFor(op, class, k, v, reason)
+	if p.Allowed && v.StolenTwin(s) {
+		p = permitTwin(p, op, k)
+	}
 	if l := s.cluster.Lockdown(k); p.Allowed && l != nil {
 		p = l.permit(p, op, class, k, reason)
 	}

@@ -64,6 +64,9 @@ const MaxErased = 256
 // destroying returns v without its material. The public half stays: it harms nobody, and signatures can still be verified.
 func (v KeyVersion) destroying(now Time) KeyVersion {
 	v.State, v.Blob, v.MAC = StateDestroying, nil, nil
+	if len(v.Tainted) == 0 {
+		v.Alias = nil
+	}
 	v.Before, v.DestroyAt = StateUnknown, 0
 	v.Destruction = &Destruction{BegunAt: now}
 	return v

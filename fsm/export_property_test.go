@@ -56,7 +56,7 @@ func TestNothingElseIsExported(t *testing.T) {
 			var c fsm.Command
 			switch rapid.IntRange(0, 7).Draw(rt, "what") {
 			case 0:
-				made := material(1)
+				made := ownMaterial(s.index)
 				made.Exportable = rapid.Bool().Draw(rt, "exportable")
 				r, events := s.apply(fsm.RotateKey{Name: "k", ID: id, Version: last + 1, Material: made})
 				if may := m.born[last] && !m.never; r.Code == fsm.CodeOK && made.Exportable && !may {
@@ -77,7 +77,7 @@ func TestNothingElseIsExported(t *testing.T) {
 				}
 				s.clock = s.clock.Add(8 * 24 * time.Hour)
 				for _, d := range s.m.State().Schedule().Due(s.clock, 100, nil) {
-					_, events := s.apply(fsm.ExecuteDue{Due: d, Material: material(1)})
+					_, events := s.apply(fsm.ExecuteDue{Due: d, Material: ownMaterial(s.index)})
 					for _, e := range events {
 						last = max(last, e.Version)
 					}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"slices"
 	"strings"
 	"time"
@@ -178,6 +177,7 @@ type Material struct {
 	Blob         []byte `cbor:"5,keyasint,omitempty"`
 	MAC          []byte `cbor:"6,keyasint,omitempty"`
 	MadeBy       string `cbor:"7,keyasint,omitempty"` // see KeyVersion
+	Alias        []byte `cbor:"8,keyasint,omitempty"` // see KeyVersion
 }
 
 // check checks a new version: its form, the class's rules, and the master generation. Of a public one there is nothing to wrap, and nothing that
@@ -192,7 +192,7 @@ func (m Material) check(x *execution, algorithm, class string, public bool) erro
 	} else {
 		err = validMaterial(algorithm, m)
 	}
-	if err := cmp.Or(err, validText("what made the material", m.MadeBy, MaxMadeBy)); err != nil {
+	if err := cmp.Or(err, validText("what made the material", m.MadeBy, MaxMadeBy), m.validAlias()); err != nil {
 		return err
 	}
 	switch {
@@ -380,64 +380,11 @@ func (k *Key) tally(s *State, by int) {
 		if len(v.Blob) > 0 {
 			s.wrapped[v.Generation%2] += by
 		}
-		if len(v.Tainted) == 0 {
-			continue
-		}
-		hash := string(v.Tainted)
-		if n, _ := s.tainted.Get(hash); n+by > 0 {
-			s.tainted.Set(hash, n+by)
-		} else {
-			s.tainted.Delete(hash)
+		if len(v.Tainted) > 0 {
+			k.report(s, v.Tainted, by)
+			k.report(s, v.Alias, by)
 		}
 	}
-}
-
-// untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
-func (x *execution) untainted(m Material) error {
-	if isTainted(x.state, materialHash(m.PublicKey, m.Blob)) {
-		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
-	}
-	return nil
-}
-
-func isTainted(s *State, hash []byte) bool {
-	_, known := s.tainted.Get(string(hash))
-	_, lost := s.lostTaints.Get(string(hash))
-	return known || lost
-}
-
-// ReportedCompromised reports whether a public key was recorded as compromised, also as a partner's key, and also if it was destroyed since.
-// That is enough for a warning. To refuse somebody, ask CompromisedPair.
-func ReportedCompromised(s *State, key Fingerprint) bool { return isTainted(s, key[:]) }
-
-// CompromisedPair reports whether a public key (DER) is that of a compromised version whose private half was here. A partner's key does not count, nor a tombstone, which
-// may be of one: anybody can store another's public key, and report it.
-func CompromisedPair(s *State, public []byte) (found bool) {
-	hash := string(materialHash(public, nil))
-	if t, lost := s.lostTaints.Get(hash); lost && !t.Partner {
-		return true
-	}
-	if _, known := s.tainted.Get(hash); !known {
-		return false
-	}
-	s.keys.Scan(func(_ KeyName, k *Key) bool {
-		found = !k.PublicOnly && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return string(v.Tainted) == hash })
-		return !found
-	})
-	return found
-}
-
-// materialHash is the same for the same key under any name: the hash of its public half, or else of its wrapped form, which RFC 5649 makes the same each time.
-// It is nil if neither is left.
-func materialHash(public, blob []byte) []byte {
-	if len(public) == 0 {
-		public = blob
-	}
-	if len(public) == 0 {
-		return nil
-	}
-	sum := sha256.Sum256(public)
-	return sum[:]
 }
 
 func (s *State) countKey(class string, by int) {

@@ -50,7 +50,7 @@ func randomLifecycle(rt *rapid.T, s *stage, name fsm.KeyName, member fsm.NodeID)
 		return fsm.SetKeyClass{Name: name, Class: rapid.SampledFrom([]string{"own", "standard", "low", "critical"}).Draw(rt, "class")}
 	case 2:
 		return fsm.CreateKey{
-			ID: fsm.KeyID(uuid(string(name))), Name: name, Algorithm: "ed25519", Class: "own", Material: material(1),
+			ID: fsm.KeyID(uuid(string(name))), Name: name, Algorithm: "ed25519", Class: "own", Material: ownMaterial(s.index),
 			ActivateAt: s.clock.Add(time.Duration(rapid.IntRange(0, 20).Draw(rt, "activate")) * time.Hour),
 		}
 	case 3:
@@ -63,7 +63,7 @@ func randomLifecycle(rt *rapid.T, s *stage, name fsm.KeyName, member fsm.NodeID)
 		k, _ := state.Key(name)
 		return fsm.ExportKey{Name: name, ID: k.ID, Version: fsm.Version(rapid.IntRange(1, 2).Draw(rt, "version")), Form: "f", Recipient: [32]byte{1}}
 	case 6:
-		m := material(1)
+		m := ownMaterial(s.index)
 		m.Exportable = true
 		if rapid.Bool().Draw(rt, "never") {
 			return fsm.UpdateKey{Name: name, NeverExportable: true}
@@ -78,7 +78,7 @@ func randomLifecycle(rt *rapid.T, s *stage, name fsm.KeyName, member fsm.NodeID)
 		if rapid.IntRange(0, 4).Draw(rt, "stale") == 0 {
 			d.Revision--
 		}
-		return fsm.ExecuteDue{Due: d, Material: material(1)}
+		return fsm.ExecuteDue{Due: d, Material: ownMaterial(s.index)}
 	}
 }
 
@@ -143,6 +143,6 @@ func TestEverythingDueIsDoneOnce(t *testing.T) {
 // offer proposes a due action as a node does: without a request id.
 func (s *stage) offer(d fsm.Due) fsm.Result {
 	s.t.Helper()
-	r, _ := s.applyEntry(fsm.Entry{Command: fsm.ExecuteDue{Due: d, Material: material(1)}, Actor: "spiffe://demo/node/n1"})
+	r, _ := s.applyEntry(fsm.Entry{Command: fsm.ExecuteDue{Due: d, Material: ownMaterial(s.index)}, Actor: "spiffe://demo/node/n1"})
 	return r
 }

@@ -23,9 +23,9 @@ func randomCommand(rt *rapid.T, s *stage) fsm.Command {
 	member := fsm.NodeID(rapid.SampledFrom([]string{"n1", "n2", "n3"}).Draw(rt, "node"))
 	switch rapid.IntRange(0, 22).Draw(rt, "command") {
 	case 0:
-		return fsm.CreateKey{ID: fsm.KeyID(uuid(name)), Name: fsm.KeyName(name), Algorithm: "ed25519", Class: rapid.SampledFrom(fsm.BuiltInClasses()).Draw(rt, "class"), Material: material(1)}
+		return fsm.CreateKey{ID: fsm.KeyID(uuid(name)), Name: fsm.KeyName(name), Algorithm: "ed25519", Class: rapid.SampledFrom(fsm.BuiltInClasses()).Draw(rt, "class"), Material: ownMaterial(s.index)}
 	case 1:
-		return fsm.RotateKey{ID: k.ID, Name: fsm.KeyName(name), Version: fsm.Version(len(k.Versions) + rapid.IntRange(0, 1).Draw(rt, "step")), Material: material(1)}
+		return fsm.RotateKey{ID: k.ID, Name: fsm.KeyName(name), Version: fsm.Version(len(k.Versions) + rapid.IntRange(0, 1).Draw(rt, "step")), Material: ownMaterial(s.index)}
 	case 2:
 		return fsm.SealCluster{Reason: "drill"}
 	case 3:

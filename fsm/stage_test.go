@@ -199,6 +199,9 @@ func material(generation uint32) fsm.Material {
 	return fsm.Material{Generation: generation, HardwareSafe: true, PublicKey: []byte("public"), Blob: []byte("blob"), MAC: digest("mac")}
 }
 
+// ownMaterial differs with what it is of, as a token's does. Else the theft of one version would stop all the others.
+func ownMaterial(of ...any) fsm.Material { return keyPair(fmt.Sprintln(of...)) }
+
 func deal(r fsm.Roster) fsm.Deal {
 	d := fsm.Deal{Generation: 1, Check: [][]byte{{1}, {2}, {3}}, Transcript: [32]byte(digest("transcript")), Backup: make([]byte, 97)}
 	for i := range r.Threshold {

@@ -37,9 +37,9 @@ type State struct {
 	barriers     sorted[uint64, *PendingBarrier]
 	requests     requests
 	classes      sorted[string, *Class]
-	perClass     sorted[string, int] // derived: how many of keys are of which class
-	tainted      sorted[string, int] // derived: the hash of each material that is compromised, and in how many versions
-	schedule     sortedDues          // derived: dates of keys and tokens
+	perClass     sorted[string, int]     // derived: how many of keys are of which class
+	tainted      sorted[string, reports] // derived: by the hash of each material that is compromised
+	schedule     sortedDues              // derived: dates of keys and tokens
 	uses         sorted[KeyID, *Use]
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound
 	ledger       useLedger
@@ -118,7 +118,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 func newState() *State {
 	s := &State{
 		byName: newKeyIndex(), names: newSorted[KeyID, KeyName](), parts: new(keyParts), access: new(accessIndex),
-		perClass: newSorted[string, int](), tainted: newSorted[string, int](), schedule: newSchedule(), worn: newSorted[KeyID, Version](),
+		perClass: newSorted[string, int](), tainted: newSorted[string, reports](), schedule: newSchedule(), worn: newSorted[KeyID, Version](),
 		issuedEnds: newSorted[string, *Issued](), issuedCounts: newSorted[string, int](),
 		requests: requests{perActor: newSorted[Actor, int](), urgentOrder: newSorted[uint64, requestKey]()},
 	}

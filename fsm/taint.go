@@ -13,7 +13,7 @@ type Taint struct {
 	Version    Version `cbor:"1,keyasint,omitempty"`
 	Hash       []byte  `cbor:"2,keyasint,omitempty"` // see materialHash; nil: the version was destroyed before
 	Generation uint32  `cbor:"3,keyasint,omitempty"` // of the master under which a secret key has this hash; 0: it is that of a public half
-	Partner    bool    `cbor:"4,keyasint,omitempty"` // only the public half was here, see CompromisedPair
+	Partner    bool    `cbor:"4,keyasint,omitempty"` // only the public half was here, see Stolen
 }
 
 // logTaints puts them into the command of a compromise's event. Those of MaxVersions versions fit into maxRestriction.

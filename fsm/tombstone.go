@@ -79,7 +79,7 @@ func (k *Key) Destroyed() bool {
 // remains is what a tombstone keeps of a key. It keeps the label users, so the key's former users can still read it.
 func (k *Key) remains() Key {
 	r := Key{
-		ID: k.ID, Name: k.Name, Algorithm: k.Algorithm, Class: k.Class, CreatedAt: k.CreatedAt, Primary: k.Primary, Revision: k.Revision,
+		ID: k.ID, Name: k.Name, Algorithm: k.Algorithm, Class: k.Class, CreatedAt: k.CreatedAt, Primary: k.Primary, Revision: k.Revision, PublicOnly: k.PublicOnly,
 		Versions: make([]KeyVersion, len(k.Versions)),
 	}
 	if i := slices.IndexFunc(k.Labels, func(l Label) bool { return l.Name == UsersLabel }); i >= 0 {
@@ -88,7 +88,7 @@ func (k *Key) remains() Key {
 	for i, v := range k.Versions {
 		d := v.destruction()
 		r.Versions[i] = KeyVersion{
-			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt, Tainted: v.Tainted,
+			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt, Tainted: v.Tainted, Alias: v.Alias,
 			Destruction: &Destruction{DoneAt: d.DoneAt, Except: d.Except},
 		}
 	}

@@ -153,6 +153,8 @@ type WrappedKey struct {
 	Binding Binding
 	Blob    []byte
 	MAC     []byte // 32 bytes
+	// Alias, of an imported secret, is the SHA-256 of the blob that it would have with the other Binding.Exportable. By it a theft is recognised in both forms.
+	Alias []byte
 }
 
 // MaxBlob bounds a wrapped key, in bytes, before any cryptography is done. The largest wrapped PKCS#8 here (RSA-4096) needs 2384.

@@ -73,7 +73,8 @@ func conversions() map[string]conversion {
 			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
-				"Tainted":      "only imports look at it",
+				"Tainted":      "only the state machine looks at it",
+				"Alias":        "likewise",
 				"ChangedIndex": internal,
 				"Before":       internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},

@@ -76,11 +76,18 @@ func (s clusterServer) DenyForeign(ctx context.Context, r *vaultpb.DenyForeignRe
 }
 
 // ListTrusted implements vaultpb.ClusterServer.
-func (s clusterServer) ListTrusted(ctx context.Context, _ *vaultpb.ListTrustedRequest) (*vaultpb.ListTrustedReply, error) {
+func (s clusterServer) ListTrusted(ctx context.Context, r *vaultpb.ListTrustedRequest) (*vaultpb.ListTrustedReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListTrustedReply, error) {
 		all, state, err := s.vault.Members.Trusted(ctx, c)
 		if err != nil {
 			return nil, err
+		}
+		if r.GetKey() != "" {
+			k, _, err := s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetKey()))
+			if err != nil {
+				return nil, err
+			}
+			all = issuer.Believing(state, &k)
 		}
 		items, warnings := each(all, foreignToPB), issuer.TrustWarnings(state)
 		for _, a := range items {

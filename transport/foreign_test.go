@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 // company is somebody else's certificate authority.
@@ -299,4 +300,46 @@ func TestWhatIsNoAuthority(t *testing.T) {
 	if all, err := admin.ListTrusted(t.Context(), &vaultpb.ListTrustedRequest{}); err != nil || len(all.GetItems()) != 1 {
 		t.Errorf("%v, %v", all, err)
 	}
+}
+
+// TestATheftShutsOutWhoStandsBelowTheKey, on connections that are open, too. Whom another path leads to the rule stays.
+func TestATheftShutsOutWhoStandsBelowTheKey(t *testing.T) {
+	c, admin, prod := trusting(t)
+	authority := func(by *company, name string, key crypto.Signer) *company {
+		return &company{t: t, key: key, certificate: by.sign(&x509.Certificate{
+			Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(9 * time.Hour), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		}, by.certificate, key.Public())}
+	}
+	stolen := authority(prod, "Stolen", newKey(t))
+	below := authority(stolen, "Below", newKey(t))
+	moved := authority(prod, "Below", below.key)
+	thief := below.client(payAPI, nil)
+	thief.Certificate = append(thief.Certificate, below.certificate.Raw, stolen.certificate.Raw)
+	honest := below.client(payAPI, nil)
+	honest.Certificate = append(honest.Certificate, below.certificate.Raw, stolen.certificate.Raw, moved.certificate.Raw)
+	open := c.Client(with(thief))
+	must(t, signs(t, open, "one"))
+	stream := watching(t, c, thief)
+
+	public, err := x509.MarshalPKIXPublicKey(stolen.key.Public())
+	must(t, err)
+	c.Propose(fsm.CreateKey{ID: fsm.KeyID(vaulttest.Request()), Name: "stolen", Algorithm: "ecdsa-p256", Material: fsm.Material{
+		Generation: 1, PublicKey: public, Blob: []byte("wrapped"), MAC: make([]byte, 32),
+	}})
+	_, err = admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "stolen", Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "ca-compromise"})
+	must(t, err)
+
+	for name, caller := range map[string]*client.Client{"open": open, "new": c.Client(with(thief))} {
+		if err := signs(t, caller, "one"); kind.Of(err) != kind.Unauthenticated {
+			t.Errorf("on the %s connection: %v", name, err)
+		}
+	}
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if code := status.Code(err); code != codes.Unavailable && code != codes.Unauthenticated {
+		t.Errorf("the stream ended with %v", err)
+	}
+	must(t, signs(t, c.Client(with(honest)), "one"))
+	must(t, signs(t, c.Client(with(prod.client(payAPI, nil))), "one"))
 }

@@ -50,10 +50,18 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
 		k, index, err := s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetName()))
 		reply, err := s.keyReply(k, index, err)
-		if err == nil && r.GetTwins() {
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range k.Versions {
+			if v.StolenTwin(s.vault.Control.State()) {
+				reply.StolenTwins = append(reply.StolenTwins, uint32(v.Version))
+			}
+		}
+		if r.GetTwins() {
 			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)
 		}
-		return reply, err
+		return reply, nil
 	})
 }
 

@@ -281,9 +281,6 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		if err := in.Validate(alg); err != nil {
 			return s, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
-		if s.Warning == "" && fsm.CompromisedPair(cr.plane.State(), s.Version.PublicKey) { // not for a partner's key: some doors refuse on a warning
-			s.Warning = "the same key is recorded as compromised under another name: do not rely on what was made with it since"
-		}
 		tried[s.Version.Version] = s.Version.PublicKey
 		return s, hsm.Verify(alg, in, s.Version.PublicKey, signature)
 	})

@@ -276,7 +276,7 @@ func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (import
 		return imported{}, fmt.Errorf("importing on node %s (%s): %w; the import key is spent: make another with: conclave key import-key create", ks.plane.Node, ks.model, err)
 	}
 	h.outcome = &imported{ID: fsm.KeyID(b.KeyID), Version: fsm.Version(b.Version), From: h.ID, Material: fsm.Material{
-		Generation: w.Binding.Generation, Exportable: w.Binding.Exportable, PublicKey: w.Binding.PublicKey, Blob: w.Blob, MAC: w.MAC,
+		Generation: w.Binding.Generation, Exportable: w.Binding.Exportable, PublicKey: w.Binding.PublicKey, Blob: w.Blob, MAC: w.MAC, Alias: w.Alias,
 	}}
 	return *h.outcome, nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/ecdh"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
 	"strings"
@@ -139,7 +140,16 @@ func (k *importKey) take(b hsm.Binding, wrapped []byte) (hsm.WrappedKey, error) 
 	}
 	defer clear(material)
 	b.Generation, b.PublicKey = k.session.info.Generation, spki
-	return k.session.wrapKey(b, material)
+	w, err := k.session.wrapKey(b, material)
+	if err != nil || spki != nil {
+		return w, err
+	}
+	b.Exportable = !b.Exportable
+	other, err := k.session.wrapKey(b, material)
+	defer clear(other.Blob) // in that form it might leave
+	alias := sha256.Sum256(other.Blob)
+	w.Alias = alias[:]
+	return w, err
 }
 
 // CheckImport reports what is wrong with material for an import, as Import would. It needs no token.

@@ -67,7 +67,11 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		}
 	}
 	if k.GetIssues() == string(fsm.IssuesX509) {
-		kept = "verifiers believe a thief's certificates until the authority's own is revoked above it, and this does not do that; conclave incident " + k.GetName() + " shows how"
+		kept = "verifiers believe a thief's certificates until the authority's own is revoked above it, and this does not do that; conclave incident " + k.GetName() + " shows how" +
+			".\nThis cluster refuses at once all clients below it that a rule of pki trust lets in"
+	}
+	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
+		kept += ".\nCopies of it under other names stop too, and so do logins that rest on it"
 	}
 	return fmt.Sprintf("%d of %d versions of key %s stop for good (%s), and this cannot be undone: nobody signs, encrypts or agrees with them again;\n%s.\nA new version takes over with: conclave key rotate %s",
 		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName()), nil

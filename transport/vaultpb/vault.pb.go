@@ -1601,6 +1601,7 @@ type KeyReply struct {
 	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                          // consistency token: the log index that the answer reflects
 	StillAdmitted  []*StillAdmitted       `protobuf:"bytes,3,rep,name=still_admitted,json=stillAdmitted,proto3" json:"still_admitted,omitempty"`      // after an update that took users from the label: who of them may use the key all the same
 	SamePrivateKey []string               `protobuf:"bytes,4,rep,name=same_private_key,json=samePrivateKey,proto3" json:"same_private_key,omitempty"` // of ChangeKey, and of GetKey with twins, for a compromised key: the others with the same material that still count
+	StolenTwins    []uint32               `protobuf:"varint,5,rep,packed,name=stolen_twins,json=stolenTwins,proto3" json:"stolen_twins,omitempty"`    // of GetKey: the versions whose material is compromised under another name; they protect nothing any more
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1659,6 +1660,13 @@ func (x *KeyReply) GetStillAdmitted() []*StillAdmitted {
 func (x *KeyReply) GetSamePrivateKey() []string {
 	if x != nil {
 		return x.SamePrivateKey
+	}
+	return nil
+}
+
+func (x *KeyReply) GetStolenTwins() []uint32 {
+	if x != nil {
+		return x.StolenTwins
 	}
 	return nil
 }
@@ -8835,6 +8843,7 @@ func (x *DenyForeignRequest) GetUndo() bool {
 
 type ListTrustedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // only those that believe a version of this key as an authority, as far as the cluster knows the certificates between
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8867,6 +8876,13 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *ListTrustedRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 type ListTrustedReply struct {
@@ -19815,12 +19831,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x121\n" +
 	"\x05needs\x18\x02 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12(\n" +
 	"\x03key\x18\x03 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\xbd\x01\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xe0\x01\n" +
 	"\bKeyReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12G\n" +
 	"\x0estill_admitted\x18\x03 \x03(\v2 .conclave.vault.v1.StillAdmittedR\rstillAdmitted\x12(\n" +
-	"\x10same_private_key\x18\x04 \x03(\tR\x0esamePrivateKey\"Q\n" +
+	"\x10same_private_key\x18\x04 \x03(\tR\x0esamePrivateKey\x12!\n" +
+	"\fstolen_twins\x18\x05 \x03(\rR\vstolenTwins\"Q\n" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
@@ -20534,8 +20551,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12\x1a\n" +
 	"\bidentity\x18\x04 \x01(\tR\bidentity\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
-	"\x04undo\x18\x06 \x01(\bR\x04undo\"\x14\n" +
-	"\x12ListTrustedRequest\"c\n" +
+	"\x04undo\x18\x06 \x01(\bR\x04undo\"&\n" +
+	"\x12ListTrustedRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"c\n" +
 	"\x10ListTrustedReply\x129\n" +
 	"\x05items\x18\x01 \x03(\v2#.conclave.vault.v1.ForeignAuthorityR\x05items\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xf9\x01\n" +

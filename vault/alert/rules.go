@@ -107,7 +107,7 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return count(f.State.Schedule().CountEnding(f.Now.Add(30*day), maxDates), "key is", "keys are", "deactivated within 30 days")
 		}},
-	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "a thief has them, and they still count; key get of the compromised key names them", Next: "conclave help stolen-key",
+	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "a thief has them, and they are not reported; key get of the compromised key names them", Next: "conclave help stolen-key",
 		what: func(f Facts) string {
 			return count(fsm.CountStolenTwins(f.State), "key is", "keys are", "the same as a compromised one")
 		}},

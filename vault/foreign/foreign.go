@@ -67,9 +67,15 @@ func roots(a fsm.ForeignAuthority) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// Vouch says who shows a chain, the client's own certificate first, if the authority vouches for it at a time; and until when it does.
-func Vouch(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (Client, time.Time, error) {
-	none := func(err error) (Client, time.Time, error) { return Client{}, time.Time{}, err }
+// Path leads from a client's certificate to one of the rule's.
+type Path struct {
+	Above policy.Names // see policy.Principal
+	Until time.Time    // when the first of its certificates ends
+}
+
+// Vouch says who shows a chain, the client's own certificate first, if the authority vouches for it at a time; and by which paths, the one that lasts longest first.
+func Vouch(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (Client, []Path, error) {
+	none := func(err error) (Client, []Path, error) { return Client{}, nil, err }
 	r, err := newRule(a.Match, a.Identity, a.Groups)
 	if err != nil {
 		return none(err)
@@ -79,7 +85,7 @@ func Vouch(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (Cl
 	if errors.Is(misnamed, errNoName) { // which costs nothing to see, so it comes first
 		return none(misnamed)
 	}
-	until, err := verify(a, chain, now)
+	paths, err := verify(a, chain, now)
 	if err != nil {
 		return none(err)
 	}
@@ -92,23 +98,22 @@ func Vouch(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (Cl
 	if serial := pki.Serial(leaf); serial == "" || len(serial) > maxSerial {
 		return none(fmt.Errorf("the certificate's serial number has %d octets, not 1 to 20", len(serial)/2))
 	}
-	return who, until, nil
+	return who, paths, nil
 }
 
 // errUnsigned says why to whom it concerns, and nobody else: see Identify.
 var errUnsigned = errors.New("the authority does not vouch for the certificate")
 
-// verify returns when the chain ends, the longest if there are several.
-func verify(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (until time.Time, err error) {
+func verify(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (paths []Path, err error) {
 	if len(chain) > maxChain {
-		return until, fmt.Errorf("%w: %d certificates were shown, at most %d", errUnsigned, len(chain), maxChain)
+		return nil, fmt.Errorf("%w: %d certificates were shown, at most %d", errUnsigned, len(chain), maxChain)
 	}
 	if chain[0].IsCA {
-		return until, fmt.Errorf("%w: it is an authority's own, and no client's", errUnsigned)
+		return nil, fmt.Errorf("%w: it is an authority's own, and no client's", errUnsigned)
 	}
 	trusted, err := roots(a)
 	if err != nil {
-		return until, fmt.Errorf("%w: %w", errUnsigned, err)
+		return nil, fmt.Errorf("%w: %w", errUnsigned, err)
 	}
 	between := x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -116,15 +121,29 @@ func verify(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (u
 	}
 	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: trusted, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	if err != nil {
-		return until, fmt.Errorf("%w: %w", errUnsigned, err)
+		return nil, fmt.Errorf("%w: %w", errUnsigned, err)
 	}
 	for _, verified := range chains {
 		first := slices.MinFunc(verified, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(until) {
-			until = first.NotAfter
+		var above []string
+		for _, c := range verified[1:] {
+			above = append(above, fsm.Fingerprint(pki.Fingerprint(c)).String())
+		}
+		slices.Sort(above)
+		paths = append(paths, Path{policy.NamesOf(above), first.NotAfter})
+	}
+	slices.SortStableFunc(paths, func(a, b Path) int { return b.Until.Compare(a.Until) })
+	return paths, nil
+}
+
+// sound picks the first path without a stolen key. An authority may be certified by two others, of which one is stolen.
+func sound(s *fsm.State, paths []Path) (_ Path, err error) {
+	for _, path := range paths {
+		if err = policy.Unstolen(s, policy.Principal{Above: path.Above}); err == nil {
+			return path, nil
 		}
 	}
-	return until, nil
+	return Path{}, err
 }
 
 // Own reports whether a certificate names the cluster. Only what is recorded there counts then, whoever signed it.
@@ -152,28 +171,34 @@ func Identify(s *fsm.State, chain []*x509.Certificate, now time.Time) (policy.Pr
 		if a.Provider != nil {
 			continue
 		}
-		client, end, err := Vouch(a, chain, now)
+		client, paths, err := Vouch(a, chain, now)
 		switch {
 		case errors.Is(err, errNoName), errors.Is(err, errUnsigned):
 			continue
+		case err != nil:
+			told = fmt.Errorf("%w: %w", policy.ErrUnauthenticated, err)
+			continue
+		}
+		path, err := sound(s, paths)
+		switch {
 		case err != nil:
 			told = err
 			continue
 		case who.Vouched != 0:
 			return policy.Principal{}, time.Time{}, fmt.Errorf("%w: two trusted authorities vouch for it, and by their rules it is two identities; an administrator can make them apart (conclave pki trust)", policy.ErrUnauthenticated)
 		}
-		until = end
+		until = path.Until
 		who = policy.Principal{
 			ID:         fsm.ActorOf(s.ClusterID(), fsm.RoleForeign, a.Name+"/"+client.Identity),
 			Credential: fsm.Credential{Serial: pki.Serial(chain[0]), Key: pki.Fingerprint(chain[0]), NotAfter: fsm.TimeOf(chain[0].NotAfter)},
-			Groups:     policy.NamesOf(client.Groups), Factors: policy.FactorCertificate, Vouched: a.Since,
+			Groups:     policy.NamesOf(client.Groups), Factors: policy.FactorCertificate, Vouched: a.Since, Above: path.Above,
 		}
 	}
 	switch {
 	case who.Vouched != 0:
 		return who, until, nil
 	case told != nil:
-		return who, until, fmt.Errorf("%w: %w", policy.ErrUnauthenticated, told)
+		return who, until, told
 	}
 	return who, until, fmt.Errorf("%w: no authority that the cluster trusts vouches for it now; an administrator finds out why with: conclave pki trust … --try CERTIFICATE", policy.ErrUnauthenticated)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
 	"io"
@@ -291,7 +292,7 @@ func (k *Keeper) record(ctx context.Context, c policy.Principal, id fsm.RequestI
 // admits refuses a key that was reported stolen, before an approval is spent on it. The state machine decides again about one that a revocation has reported.
 // Spki is nil for a key that has no such form.
 func (i Issuer) admits(draft *fsm.Issued, spki []byte, c policy.Principal) error {
-	if fsm.CompromisedPair(i.State, spki) {
+	if fsm.Stolen(i.State, sha256.Sum256(spki)) {
 		return fmt.Errorf("%w: the key that is to be certified is recorded as compromised here: make another key", guard.ErrKeyState)
 	}
 	if err := fsm.IssuersOf(i.State).Banned(draft, c.ID); err != nil {

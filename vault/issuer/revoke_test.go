@@ -239,7 +239,7 @@ func TestAWarningNamesFiveAuthorities(t *testing.T) {
 		p.Propose(fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"})
 		got := issuer.TrustWarnings(p.Node("n1").Control.State())["corp"]
 		counts := strings.Contains(got, fmt.Sprintf("; %d more ", stolen-5))
-		if strings.Count(got, "the authority ") != min(stolen, 5) || counts != (stolen > 5) || !strings.Contains(got, "conclave pki distrust corp") {
+		if strings.Count(got, "the authority ") != min(stolen, 5) || counts != (stolen > 5) || !strings.Contains(got, "the rule corp refuses") {
 			t.Errorf("with %d stolen: %s", stolen, got)
 		}
 	}

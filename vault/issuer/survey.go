@@ -137,25 +137,42 @@ func fingerprint(v fsm.KeyVersion) fsm.Fingerprint {
 // admitting says by which rules and providers the holder of a key still gets into this cluster.
 func (v *survey) admitting(key fsm.Fingerprint) (all []string) {
 	for _, t := range v.trusts() {
-		if t.keys[key] {
+		if t.keys[key] && !v.refuses(t, key) {
 			all = append(all, t.danger())
 		}
 	}
 	return all
 }
 
-// TrustedBy names the rules and the providers of this cluster that believe a version of an authority. Its thief would get in by them.
+// refuses reports whether a rule lets nobody in below a key. A provider's server is verified by TLS alone.
+func (v *survey) refuses(t trust, key fsm.Fingerprint) bool {
+	return t.Provider == nil && fsm.Stolen(v.state, key)
+}
+
+// Believing lists the rules and the providers that believe a version of a key as an authority. It may be an ordinary key here.
+func Believing(s *fsm.State, k *fsm.Key) []fsm.ForeignAuthority {
+	return (&survey{state: s}).believing(k)
+}
+
+func (v *survey) believing(k *fsm.Key) (all []fsm.ForeignAuthority) {
+	for _, t := range v.trusts() {
+		if slices.ContainsFunc(k.Versions, func(version fsm.KeyVersion) bool { return t.keys[fingerprint(version)] }) {
+			all = append(all, t.ForeignAuthority)
+		}
+	}
+	return all
+}
+
+// TrustedBy names the rules and the providers of this cluster that believe a version of an authority.
 func (i Issuer) TrustedBy() (rules, providers []string) {
 	if i.Record.Issues != fsm.IssuesX509 {
 		return nil, nil
 	}
-	for _, t := range i.survey.trusts() {
-		switch {
-		case !slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return t.keys[fingerprint(v)] }):
-		case t.Provider != nil:
-			providers = append(providers, t.Name)
-		default:
-			rules = append(rules, t.Name)
+	for _, a := range i.survey.believing(i.Record) {
+		if a.Provider != nil {
+			providers = append(providers, a.Name)
+		} else {
+			rules = append(rules, a.Name)
 		}
 	}
 	return rules, providers
@@ -177,11 +194,14 @@ func TrustWarnings(s *fsm.State) map[string]string {
 	v, all := &survey{state: s}, map[string]string{}
 	for _, t := range v.trusts() {
 		var parts []string
-		found := 0
+		found, outcome := 0, "the rule "+t.Name+" refuses the clients below such a key"
 		for _, l := range t.believed {
 			why := v.against(l.key)
 			if why == "" {
 				continue
+			}
+			if !v.refuses(t, l.key) {
+				outcome = t.danger()
 			}
 			if found++; found <= maxNamed {
 				parts = append(parts, fmt.Sprintf("the authority %q %s", l.subject(), why))
@@ -191,7 +211,7 @@ func TrustWarnings(s *fsm.State) map[string]string {
 			parts = append(parts, fmt.Sprintf("%d more are compromised or revoked", found-maxNamed))
 		}
 		if found > 0 {
-			all[t.Name] = strings.Join(append(parts, t.danger()), "; ")
+			all[t.Name] = strings.Join(append(parts, outcome), "; ")
 		}
 	}
 	return all

@@ -36,6 +36,8 @@ type Principal struct {
 	Factors Names `json:"factors,omitempty"`
 	// Vouched is the index of the rule by which a foreign authority vouches for the identity; 0: none does.
 	Vouched uint64 `json:"vouched,omitempty"`
+	// Above are the fingerprints of the keys of the authorities between him and that rule, the rule's own included.
+	Above Names `json:"above,omitempty"`
 	// Call is from where and when he calls. All the rest is the same for each of his calls.
 	Call Call `json:"call,omitzero"`
 }
@@ -277,6 +279,8 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		return "", fmt.Errorf("%w: serial %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
 	case p.ID != fsm.ActorOf(s.ClusterID(), rec.Role, rec.Name):
 		return "", fmt.Errorf("%w: serial %s was issued to somebody else", ErrUnauthenticated, p.Serial)
+	case fsm.Stolen(s, p.Key) || rec.Token != nil && fsm.Stolen(s, rec.Token.Terms.ClientKey):
+		return "", errStolen
 	}
 	return rec.Role, nil
 }
@@ -300,6 +304,24 @@ func vouched(s *fsm.State, p Principal) error {
 			what = "--serial 0x" + d.Serial
 		}
 		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s %s --undo", ErrUnauthenticated, d.Index, by, what)
+	}
+	return Unstolen(s, p)
+}
+
+var errStolen = fmt.Errorf("%w: the client's key is recorded as compromised here; get a credential for a new key", ErrUnauthenticated)
+
+// Unstolen refuses a foreign client whose key, or that of an authority above him, is stolen: see fsm.Stolen.
+func Unstolen(s *fsm.State, p Principal) error {
+	if !fsm.AnyCompromised(s) {
+		return nil
+	}
+	if fsm.Stolen(s, p.Key) {
+		return errStolen
+	}
+	for text := range strings.SplitSeq(string(p.Above), "\n") {
+		if key, ok := fsm.ParseFingerprint(text); ok && fsm.Stolen(s, key) {
+			return fmt.Errorf("%w: the key of an authority above the certificate is recorded as compromised here (sha256:%s); get a certificate that is not below it", ErrUnauthenticated, key)
+		}
 	}
 	return nil
 }

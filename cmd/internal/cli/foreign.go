@@ -150,7 +150,7 @@ func (e *Env) tryRule(a *vaultpb.ForeignAuthority, path string) error {
 	if err != nil {
 		return err
 	}
-	who, until, err := foreign.Vouch(ruleOf(a), []*x509.Certificate(chain), time.Now())
+	who, paths, err := foreign.Vouch(ruleOf(a), []*x509.Certificate(chain), time.Now())
 	if err != nil {
 		return badArgument(fmt.Sprintf("%s is nobody's by this rule: %v", path, err), "")
 	}
@@ -158,7 +158,7 @@ func (e *Env) tryRule(a *vaultpb.ForeignAuthority, path string) error {
 	for _, g := range who.Groups {
 		users = append(users, "@"+a.GetName()+"/"+g)
 	}
-	return e.Print(object{{"identity", users[0]}, {"users", strings.Join(users, ",")}, {"serial", pki.Serial(chain[0])}, {"until", until.UTC()}})
+	return e.Print(object{{"identity", users[0]}, {"users", strings.Join(users, ",")}, {"serial", pki.Serial(chain[0])}, {"until", paths[0].Until.UTC()}})
 }
 
 func pkiDistrust(e *Env) *cobra.Command {

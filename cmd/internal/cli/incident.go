@@ -131,7 +131,7 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	}
 	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign && in.key.GetIssues() != string(fsm.IssuesX509) {
 		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
-		in.shutOut(ctx)
+		in.noteBelievers(ctx)
 	}
 	switch {
 	case in.key.GetIssues() == string(fsm.IssuesX509):
@@ -163,20 +163,28 @@ func (in *incident) yours(step, command string) {
 	in.steps = append(in.steps, object{{"step", step}, {"state", "yours"}, {"command", command}})
 }
 
-// shutOut notes the rules of trust that believe a stolen key. The key of an authority from elsewhere may be here as an ordinary one.
-func (in *incident) shutOut(ctx context.Context) {
-	trusted, _ := in.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}) // without the right to look there is nothing to say
-	for _, rule := range trusted.GetItems() {
-		if rule.GetWarning() == "" {
-			continue
-		}
-		in.env.say("warning: %s", rule.GetWarning())
-		if rule.GetProvider() != nil {
-			in.yours("shut out", "conclave provider remove "+rule.GetName()+"   # or give it another --ca")
+// noteBelievers notes what is left to do about the rules and providers that believe the key. The key of an authority from elsewhere may be here as an ordinary one.
+func (in *incident) noteBelievers(ctx context.Context) {
+	trusted, _ := in.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{Key: in.key.GetName()}) // without the right to look there is nothing to say
+	for _, a := range trusted.GetItems() {
+		if a.GetProvider() != nil {
+			in.noteProvider(a.GetName())
 		} else {
-			in.yours("shut out", "conclave pki distrust "+rule.GetName()+"   # stops honest clients too; or give the rule another --ca")
+			in.noteRule(a.GetName())
 		}
 	}
+}
+
+func (in *incident) noteRule(name string) {
+	if in.key.GetPublicOnly() { // anybody can report a public key, so that shuts nobody out
+		in.yours("shut out", "conclave pki distrust "+name+"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
+	} else {
+		in.yours("admit", "give the clients of the rule "+name+" other certificates: once the theft is recorded, it refuses all below this key")
+	}
+}
+
+func (in *incident) noteProvider(name string) {
+	in.yours("shut out", "conclave provider remove "+name+"   # or give it another --ca")
 }
 
 // replaceAuthority notes what ends the trust in an authority: verifiers do not see a key's state. It is left to a person, because it stops every server below.
@@ -188,10 +196,10 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
 	for _, rule := range reply.GetIssuer().GetTrustingRules() {
-		in.yours("shut out", "conclave pki distrust "+rule+"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
+		in.noteRule(rule)
 	}
 	for _, provider := range reply.GetIssuer().GetTrustingProviders() {
-		in.yours("shut out", "conclave provider remove "+provider+"   # or give it another --ca")
+		in.noteProvider(provider)
 	}
 	for _, had := range reply.GetIssuer().GetCertificates() {
 		length = had.GetPathLength() // the latest counts, as it does for the parent

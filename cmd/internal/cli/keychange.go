@@ -111,6 +111,9 @@ func keyChange(e *Env, ch change) *cobra.Command {
 
 func warnOfTwins(e *Env, reply *vaultpb.KeyReply) {
 	if same := reply.GetSamePrivateKey(); len(same) > 0 {
-		e.say("warning: the same key is here as %s, too, where it still counts: revoke that as well", strings.Join(same, ", "))
+		e.say("warning: the same key is here as %s, too, and is not recorded as compromised there: report that as well (conclave incident)", strings.Join(same, ", "))
+	}
+	for _, v := range reply.GetStolenTwins() {
+		e.say("warning: version %d is the same as a key that is recorded as compromised, so it protects nothing any more; report it too: conclave incident %s", v, reply.GetKey().GetName())
 	}
 }

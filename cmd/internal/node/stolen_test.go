@@ -50,7 +50,7 @@ func (w *world) warnsAfterDestroying(stolen fsm.KeyName) {
 	c.pass(7 * 24 * time.Hour)
 	c.destroyed(time.Minute, stolen, public)
 	warning := issuer.TrustWarnings(c.leader().replica.State())["corp"]
-	if !strings.Contains(warning, `"CN=`+string(stolen)+`" has a key that is recorded as compromised`) || !strings.Contains(warning, "conclave pki distrust corp") {
+	if !strings.Contains(warning, `"CN=`+string(stolen)+`" has a key that is recorded as compromised`) || !strings.Contains(warning, "the rule corp refuses") {
 		t.Errorf("the rule says %q", warning)
 	}
 }

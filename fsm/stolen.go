@@ -1,0 +1,136 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"slices"
+)
+
+// A theft is reported of one key, but it is the material that was stolen. That may be here under other names too (twins), or be the key of a client or of an
+// authority above him. One rule covers all of these: material whose secret half was reported protects nothing and proves nothing, also after its destruction.
+// Whoever could store the secret half here knows it, so his word counts. Anybody can store a public half and report it: that stops only imports and exports.
+
+// reports counts the compromised versions that have one material.
+type reports struct {
+	secret int // with the secret half
+	public int // of partners' keys
+}
+
+// report counts (1) or forgets (-1) a compromised version of k by one of its hashes, if it has that one.
+func (k *Key) report(s *State, hash []byte, by int) {
+	if len(hash) == 0 {
+		return
+	}
+	n, _ := s.tainted.Get(string(hash))
+	if k.PublicOnly {
+		n.public += by
+	} else {
+		n.secret += by
+	}
+	if n == (reports{}) {
+		s.tainted.Delete(string(hash))
+	} else {
+		s.tainted.Set(string(hash), n)
+	}
+}
+
+func (m Material) validAlias() error {
+	if len(m.Alias) > 0 && (len(m.Alias) != sha256.Size || len(m.PublicKey) > 0) {
+		return invalid("only a secret has an alias, which is a SHA-256")
+	}
+	return nil
+}
+
+// materialHash is the same for the same key under any name: the hash of its public half, or else of its wrapped form, which RFC 5649 makes the same each time.
+// It is nil if neither is left.
+func materialHash(public, blob []byte) []byte {
+	if len(public) == 0 {
+		public = blob
+	}
+	if len(public) == 0 {
+		return nil
+	}
+	sum := sha256.Sum256(public)
+	return sum[:]
+}
+
+// AnyCompromised reports whether any material is recorded as compromised. Hot paths ask it before they hash a key.
+func AnyCompromised(s *State) bool { return s.tainted.Len() > 0 || s.lostTaints.Len() > 0 }
+
+// ReportedCompromised reports whether a public key was recorded as compromised, also as a partner's key. That is enough for a warning. To refuse somebody, ask Stolen.
+func ReportedCompromised(s *State, key Fingerprint) bool { return isTainted(s, key[:]) }
+
+// Stolen reports whether a public key is that of a compromised version whose private half was here.
+func Stolen(s *State, key Fingerprint) bool { return isStolen(s, key[:]) }
+
+func isTainted(s *State, hash []byte) bool {
+	_, known := s.tainted.Get(string(hash))
+	_, lost := s.lostTaints.Get(string(hash))
+	return known || lost
+}
+
+func isStolen(s *State, hash []byte) bool {
+	n, _ := s.tainted.Get(string(hash))
+	t, lost := s.lostTaints.Get(string(hash))
+	return n.secret > 0 || lost && !t.Partner
+}
+
+// untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
+func (x *execution) untainted(m Material) error {
+	if isTainted(x.state, materialHash(m.PublicKey, m.Blob)) || isTainted(x.state, m.Alias) {
+		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
+	}
+	return nil
+}
+
+// StolenTwin reports whether a version is not compromised itself, and its material is stolen under another name.
+func (v *KeyVersion) StolenTwin(s *State) bool {
+	return AnyCompromised(s) && v.underlying() <= StateDeactivated && (isStolen(s, materialHash(v.PublicKey, v.Blob)) || isStolen(s, v.Alias))
+}
+
+// permitTwin narrows a permission for a StolenTwin. Old data is opened as before: whoever reported the theft may have no right to this key.
+func permitTwin(p Permission, op Action, k *Key) Permission {
+	const why = "the same key is recorded as compromised under another name"
+	if use := op.Deed().use; use == protects || use == exports || k.onlyVerifies(op) {
+		return denyUse(CodeState, "%s, so it is not used to %s; report this one too: conclave incident %s", why, op.Verb(), k.Name)
+	}
+	p.Warning = why + ": do not rely on what was made with it since"
+	return p
+}
+
+// SamePrivateKey lists the other keys that still count and have the material of a compromised version of k. It looks at every key, if there is such a version.
+func (k Key) SamePrivateKey(s *State) []KeyName {
+	stolen := map[string]bool{}
+	for _, v := range k.Versions {
+		if len(v.Tainted) > 0 {
+			stolen[string(v.Tainted)], stolen[string(v.Alias)] = true, len(v.Alias) > 0
+		}
+	}
+	if len(stolen) == 0 {
+		return nil
+	}
+	twins := twinsOf(s, func(hash []byte) bool { return stolen[string(hash)] })
+	return slices.DeleteFunc(twins, func(name KeyName) bool { return name == k.Name })
+}
+
+// CountStolenTwins counts the keys that still count and have the material of any compromised version.
+func CountStolenTwins(s *State) int {
+	if !AnyCompromised(s) {
+		return 0
+	}
+	return len(twinsOf(s, func(hash []byte) bool { return isTainted(s, hash) }))
+}
+
+// twinsOf has deactivated keys too, which still verify and decrypt, and those whose destruction can be cancelled. The report of a mere public half does not count against
+// a key that was made here and never left: a stranger's word must not lead anybody to end an honest key.
+func twinsOf(s *State, reported func(hash []byte) bool) (names []KeyName) {
+	s.keys.Scan(func(name KeyName, k *Key) bool {
+		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
+			same := v.underlying() <= StateDeactivated && (reported(materialHash(v.PublicKey, v.Blob)) || len(v.Alias) > 0 && reported(v.Alias))
+			return same && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(s))
+		}) {
+			names = append(names, name)
+		}
+		return true
+	})
+	return names
+}

@@ -1,0 +1,153 @@
+package fsm_test
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// afterTheft reports a key, and checks at once, after its destruction, and after a restart.
+func (s *stage) afterTheft(name fsm.KeyName, check func(when string, state *fsm.State)) {
+	s.t.Helper()
+	s.must(theftOf(name, 0))
+	check("reported", s.m.State())
+	s.must(fsm.ChangeKey{Name: name, Action: fsm.ActionDestroy})
+	s.clock = s.clock.Add(7 * 24 * time.Hour)
+	s.must(fsm.ExecuteDue{Due: s.dueOf(string(name), fsm.DueDestroy)})
+	for _, n := range s.m.State().Nodes() {
+		s.must(fsm.RecordErasure{Node: n.ID, Boot: "boot", Erasure: fsm.ErasureState, Erased: []fsm.ErasedVersion{{Key: s.key(name).ID, Version: 1}}})
+	}
+	if k := s.key(name); !k.Destroyed() {
+		s.t.Fatalf("it is %s", k.Versions[0].State)
+	}
+	check("destroyed", s.m.State())
+	var snapshot bytes.Buffer
+	if err := errors.Join(s.m.State().WriteSnapshot(&snapshot), s.m.Restore(&snapshot)); err != nil {
+		s.t.Fatal(err)
+	}
+	check("restarted", s.m.State())
+}
+
+func partnerWith(name, public string) fsm.ImportPublicKey {
+	c := partnersKey(name, 0)
+	c.Key.Material.PublicKey = []byte(public)
+	return c
+}
+
+// TestStolenMaterialProtectsNothingUnderAnyName, and old data is still opened.
+func TestStolenMaterialProtectsNothingUnderAnyName(t *testing.T) {
+	for algorithm, m := range map[string]fsm.Material{"ed25519": keyPair("stolen"), "aes-256-gcm": secretKey("stolen")} {
+		s := cluster(t, true)
+		m.Exportable = true
+		s.must(importing("twin", algorithm, m).Key)
+		s.must(importing("other", algorithm, keyPair("other")))
+		s.must(importing("reported", algorithm, m))
+		s.afterTheft("reported", func(when string, state *fsm.State) {
+			twin, other := s.key("twin"), s.key("other")
+			for op, allowed := range map[fsm.Action]bool{
+				fsm.OpSign: false, fsm.OpEncrypt: false, fsm.OpMAC: false, fsm.OpExport: false,
+				fsm.OpVerify: true, fsm.OpDecrypt: true, fsm.OpVerifyMAC: true, fsm.OpRewrap: true,
+			} {
+				if p := state.Permit(op, &twin, twin.Versions[0], ""); p.Allowed != allowed || p.Exception || !strings.Contains(p.Warning+p.Message, "under another name") {
+					t.Errorf("%s, %s, %s: %+v", algorithm, when, op, p)
+				}
+			}
+			if p := state.Permit(fsm.OpSign, &other, other.Versions[0], ""); !p.Allowed || p.Warning != "" {
+				t.Errorf("%s, %s, another key: %+v", algorithm, when, p)
+			}
+			if n, named := fsm.CountStolenTwins(state), s.key("reported").SamePrivateKey(state); n != 1 || !slices.Equal(named, []fsm.KeyName{"twin"}) {
+				t.Errorf("%s, %s: %d twins, named %q", algorithm, when, n, named)
+			}
+		})
+		s.must(theftOf("twin", 0))
+		if n := fsm.CountStolenTwins(s.m.State()); n != 0 {
+			t.Errorf("%s: %d twins after all were reported", algorithm, n)
+		}
+	}
+}
+
+// TestThePublicHalfOfAStolenKeyVerifiesNothing, as if it had been reported itself.
+func TestThePublicHalfOfAStolenKeyVerifiesNothing(t *testing.T) {
+	s := cluster(t, true)
+	s.must(partnerWith("half", "stolen"))
+	s.must(importing("reported", "ed25519", keyPair("stolen")))
+	s.must(theftOf("reported", 0))
+	half := s.key("half")
+	if p := s.m.State().Permit(fsm.OpVerify, &half, half.Versions[0], ""); p.Allowed {
+		t.Errorf("%+v", p)
+	}
+}
+
+// TestTheReportOfAPublicHalfStopsNoKey: anybody can make one.
+func TestTheReportOfAPublicHalfStopsNoKey(t *testing.T) {
+	s := cluster(t, true)
+	s.must(importing("honest", "ed25519", keyPair("honest")).Key)
+	s.must(partnerWith("slander", "honest"))
+	s.afterTheft("slander", func(when string, state *fsm.State) {
+		honest, key := s.key("honest"), sha256.Sum256([]byte("honest"))
+		p := state.Permit(fsm.OpSign, &honest, honest.Versions[0], "")
+		if !p.Allowed || p.Warning != "" || fsm.Stolen(state, key) || !fsm.ReportedCompromised(state, key) || fsm.CountStolenTwins(state) != 0 {
+			t.Errorf("%s: %+v, stolen %t, %d twins", when, p, fsm.Stolen(state, key), fsm.CountStolenTwins(state))
+		}
+	})
+}
+
+// TestAStolenKeyGetsNoCredential: no certificate, and no token that is bound to it.
+func TestAStolenKeyGetsNoCredential(t *testing.T) {
+	s := cluster(t, true)
+	s.must(importing("reported", "ed25519", keyPair("stolen")))
+	s.must(theftOf("reported", 0))
+	for public, want := range map[string]fsm.Code{"stolen": fsm.CodeState, "other": fsm.CodeOK} {
+		c := certificate(fsm.RoleUser, "bob", "b1", s.clock)
+		c.Key = sha256.Sum256([]byte(public))
+		if r, _ := s.apply(fsm.RecordCertificate{Certificate: c}); r.Code != want {
+			t.Errorf("a certificate for the %s key: %s %s", public, r.Code, r.Message)
+		}
+		order, _ := s.tokenOrder(fsm.RoleUser, time.Hour, warrant.Terms{TTL: time.Hour, ClientKey: c.Key})
+		if r, _ := s.applyEntry(order); r.Code != want {
+			t.Errorf("a token for the %s key: %s %s", public, r.Code, r.Message)
+		}
+	}
+}
+
+// BenchmarkCountStolenTwins is what the alert costs once a minute, by the key, after any theft.
+func BenchmarkCountStolenTwins(b *testing.B) {
+	const keys = 10_000
+	s := cluster(b, true)
+	for n := range keys {
+		name := "k" + strconv.Itoa(n)
+		s.must(importing(name, "ed25519", keyPair(name+strings.Repeat(" ", 86))).Key)
+	}
+	s.must(theftOf("k0", 0))
+	for b.Loop() {
+		fsm.CountStolenTwins(s.m.State())
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*keys), "ns/key")
+}
+
+// TestASecretIsKnownInBothItsForms: one that may leave is wrapped under another key than one that may not.
+func TestASecretIsKnownInBothItsForms(t *testing.T) {
+	made, brought := secretKey("may leave"), secretKey("may not leave")
+	made.Exportable, brought.Alias = true, digest("may leave")
+	for reported, twin := range map[fsm.KeyName]fsm.KeyName{"made": "brought", "brought": "made"} {
+		s := cluster(t, true)
+		s.must(importing("made", "aes-256-gcm", made).Key)
+		s.must(importing("brought", "aes-256-gcm", brought))
+		s.turnsDown(importing("pair", "ed25519", changed(keyPair("pair"), func(m *fsm.Material) { m.Alias = brought.Alias })), fsm.CodeInvalid, "alias")
+		s.afterTheft(reported, func(when string, state *fsm.State) {
+			if named := s.key(reported).SamePrivateKey(state); !s.key(twin).Versions[0].StolenTwin(state) || !slices.Equal(named, []fsm.KeyName{twin}) {
+				t.Errorf("%s, %s: %s is not stopped, or not among %q", reported, when, twin, named)
+			}
+			s.turnsDown(importing("again", "aes-256-gcm", brought), fsm.CodeState, "compromised")
+			s.turnsDown(importing("again", "aes-256-gcm", made), fsm.CodeState, "compromised")
+		})
+	}
+}
