@@ -181,7 +181,16 @@ func (c *Ceremony) undo(x *execution) {
 }
 
 // Exposure says who can open the master without as many custodians in force as the threshold: every such way, in one line. Empty: nobody is known to.
+// What held for the former master is told until its rotation is done, unless the new one is exposed too.
 func (cs Ceremonies) Exposure() string {
+	now, r := cs.exposure(), cs.state.Rotation()
+	if now == "" && r.Step(cs.state) != StepDone && r.Exposure != "" {
+		return "of the former master, which is not erased yet: " + r.Exposure
+	}
+	return now
+}
+
+func (cs Ceremonies) exposure() string {
 	roster, _ := cs.state.Roster()
 	m, _ := cs.state.Master()
 	var ways []string

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -21,6 +22,8 @@ type Rotation struct {
 	Destruction Destruction `cbor:"9,keyasint,omitzero"`
 	// Rewrapper is an Ed25519 public key that follows from the master in force. It signs every rewrapping: a node's disk and PIN are not enough to replace a key.
 	Rewrapper []byte `cbor:"10,keyasint,omitempty"`
+	// Exposure is that of the former generation when the rotation began: see Ceremonies.Exposure. Disks have keys under it until the rotation is done.
+	Exposure string `cbor:"11,keyasint,omitempty"`
 }
 
 // Rotation is the latest one; nil if the master was never rotated. It must not be modified.
@@ -122,8 +125,9 @@ func (c Ceremony) putInForce(x *execution) {
 		}
 	case PurposeRotation:
 		m.Rotation = &Rotation{From: before.Generation, Former: deal.Former, Rewrapper: deal.Rewrapper, Check: before.Check, Versions: uint64(x.state.wrapped[before.Generation%2]), Last: x.index}
+		m.Rotation.Exposure = x.state.Ceremonies().exposure()
 		if r := before.Rotation; r.Step(x.state) != StepDone { // the end of this rotation is the end of that one
-			m.Rotation.Destruction.Except = r.Destruction.Except
+			m.Rotation.Destruction.Except, m.Rotation.Exposure = r.Destruction.Except, cmp.Or(m.Rotation.Exposure, r.Exposure)
 		}
 	}
 	c.note(x, "", endCeremony, "", PhaseDone)

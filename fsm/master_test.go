@@ -412,6 +412,16 @@ func TestSharesOfAnAbortedChangeAreNotForgotten(t *testing.T) {
 			t.Errorf("ada and di have the master: %q", said)
 		}
 		s.redeal(s.change(true, 2, "ada", "bo"))
+		s.must(s.opens("n1", 2, true))
+		s.must(s.opens("n3", 2, true))
+		s.must(rewrap("n1", 2))
+		s.must(fsm.RetireMaster{Generation: 1, Backup: [32]byte{1}, Index: s.index})
+		for _, n := range s.m.State().Nodes() {
+			if said := s.m.State().Ceremonies().Exposure(); !strings.Contains(said, "former master") || !strings.Contains(said, "any 2 of ada") {
+				t.Errorf("while the disk of %s has keys under the former master: %q", n.ID, said)
+			}
+			s.must(fsm.RecordRetirement{Node: n.ID, Boot: "boot", Generation: 1, Erasure: fsm.ErasureState})
+		}
 		if said := s.m.State().Ceremonies().Exposure(); said != "" {
 			t.Errorf("after a new master: %s", said)
 		}

@@ -115,7 +115,11 @@ const restartShown = time.Hour
 // custodyWarnings are about drills, and about restarts without custodians.
 func custodyWarnings(s *vaultpb.StatusReply, now time.Time) (all []string) {
 	if exposure := s.GetMasterExposure(); exposure != "" {
-		all = append(all, quote.Line(exposure)+"; only a new master helps: conclave ceremony rotate-master")
+		remedy := "only a new master helps: conclave ceremony rotate-master"
+		if len(RotationWarnings(s)) > 0 {
+			remedy = "finish the rotation of the master, and then look again"
+		}
+		all = append(all, quote.Line(exposure)+"; "+remedy)
 	}
 	for _, d := range s.GetDrillsOverdue() {
 		all = append(all, fmt.Sprintf("custodian %s last showed the share on %s; it is time for: conclave ceremony drill --identity FILE", d.GetCustodian(), date(d.GetAt().AsTime())))
