@@ -363,17 +363,24 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	if len(shown) > 1 && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(certificatePEM(shown[1].Raw))) {
 		return nil, nil // the authority has another certificate now, and this one may be revoked
 	}
-	lacks := func(name string) bool {
+	otherNames := len(h.order.GetNames()) > 0 && !maps.Equal(nameValues(h.order.GetNames()), nameValues(had.GetIssued().GetNames()))
+	if h.lacksKeyOf(leaf) || had.GetIssued().GetTemplate() != h.order.GetTemplate() || otherNames {
+		return nil, nil
+	}
+	return had, nil
+}
+
+// nameValues is the set of names (KIND:VALUE) without their kinds, each in one spelling.
+func nameValues(names []string) map[string]bool {
+	all := map[string]bool{}
+	for _, name := range names {
 		_, value, _ := strings.Cut(name, ":")
 		if a, err := netip.ParseAddr(value); err == nil {
 			value = a.Unmap().String()
 		}
-		return !slices.ContainsFunc(had.GetIssued().GetNames(), func(has string) bool { _, v, _ := strings.Cut(has, ":"); return strings.EqualFold(v, value) })
+		all[strings.ToLower(value)] = true
 	}
-	if h.lacksKeyOf(leaf) || had.GetIssued().GetTemplate() != h.order.GetTemplate() || slices.ContainsFunc(h.order.GetNames(), lacks) {
-		return nil, nil
-	}
-	return had, nil
+	return all
 }
 
 // sharesAName reports whether a certificate is for one of the names that are asked for. It is true if none is asked for, because the template then chooses them.

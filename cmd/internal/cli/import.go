@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/ecdh"
@@ -117,14 +118,20 @@ func keyImport(e *Env) *cobra.Command {
 	return c
 }
 
+// encodedText has all that hex and base64 are made of. Fewer than one in a billion random secrets have nothing else.
+const encodedText = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=\r\n"
+
 // checkMaterial refuses what no node would take, before an import key is made or spent for it.
-func checkMaterial(algorithm string, material []byte) error {
+func checkMaterial(e *Env, algorithm string, material []byte) error {
 	if family := hsm.Algorithm(algorithm).Family(); (family == hsm.FamilyCipher || family == hsm.FamilyMAC) && privateDER(material) {
 		return badArgument("the file is a private key, and "+algorithm+" takes a raw secret", "the --algorithm of that key")
 	}
 	alg := hsm.Algorithm(algorithm)
 	err := soft.CheckImport(alg, material)
 	switch {
+	case err == nil && !alg.Asymmetric() && len(bytes.Trim(material, encodedText)) == 0:
+		e.say("warning: the secret is text, and is taken as it is; if it is hex or base64, decode it and import it again, under another name")
+		return nil
 	case err == nil || !alg.Known(): // the cluster may be newer
 		return nil
 	case strings.HasPrefix(algorithm, "hmac-") && !utf8.Valid(material): // so it is neither hex nor base64
@@ -142,7 +149,7 @@ func wrapHere(e *Env, cmd *cobra.Command, c *client.Client, req *vaultpb.ImportK
 		return err
 	}
 	defer clear(material)
-	if err := checkMaterial(req.GetKey().GetAlgorithm(), material); err != nil {
+	if err := checkMaterial(e, req.GetKey().GetAlgorithm(), material); err != nil {
 		return err
 	}
 	k, err := c.CreateImportKey(cmd.Context(), &vaultpb.CreateImportKeyRequest{Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form})
@@ -180,7 +187,7 @@ func wrapForImport(e *Env) *cobra.Command {
 			}
 			defer clear(material)
 			if algorithm != "" {
-				if err := checkMaterial(algorithm, material); err != nil {
+				if err := checkMaterial(e, algorithm, material); err != nil {
 					return err
 				}
 			}
