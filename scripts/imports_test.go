@@ -93,7 +93,7 @@ var allowed = map[string]map[string]string{
 		"fsm": "grants, groups and requests", "vault/control": "the log", "vault/policy": "whose answers it explains", "vault/guard": "errors", "vault/foreign": "who is in which group",
 	},
 	"vault/issuer": {
-		"vault/textfile": "a leaf: PEM as people save it", "fsm": "issuers, templates and what was issued", "hsm": "schemes of signatures", "vault/control": "the log", "vault/guard": "key use", "vault/policy": "who may",
+		"vault/textfile": "a leaf: PEM as people save it", "fsm": "issuers, templates and what was issued", "vault/pki": "the fingerprint of a certificate's key", "hsm": "schemes of signatures", "vault/control": "the log", "vault/guard": "key use", "vault/policy": "who may",
 	},
 	"vault/oidc":          {"fsm": "providers and sessions", "vault/control": "the log", "vault/policy": "callers", "vault/guard": "errors"},
 	"vault/oidc/oidctest": {},

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/pki"
 )
 
 // survey is who has certified whom, by the certificates that one state has signed or installed. Revoked ones count, because nodes read no revocations.
@@ -120,7 +121,7 @@ func (v *survey) signed() map[fsm.Fingerprint][]link {
 func linksOf(certificates [][]byte) (all []link) {
 	for _, der := range certificates {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			all = append(all, link{sha256.Sum256(c.RawSubjectPublicKeyInfo), der, fsm.TimeOf(c.NotAfter)})
+			all = append(all, link{pki.Fingerprint(c), der, fsm.TimeOf(c.NotAfter)})
 		}
 	}
 	return all

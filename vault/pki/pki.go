@@ -179,7 +179,14 @@ func SerialOf(text string) string {
 }
 
 // Fingerprint is the SHA-256 of the public key (SubjectPublicKeyInfo), as the state machine keeps it.
-func Fingerprint(c *x509.Certificate) [32]byte { return sha256.Sum256(c.RawSubjectPublicKeyInfo) }
+// The key is encoded anew: parsers accept bytes after an RSA key, by which a stolen one would pass for another.
+func Fingerprint(c *x509.Certificate) [32]byte {
+	spki, err := x509.MarshalPKIXPublicKey(c.PublicKey)
+	if err != nil { // of a kind that proves nothing here
+		spki = c.RawSubjectPublicKeyInfo
+	}
+	return sha256.Sum256(spki)
+}
 
 // ParseRequest checks a PKCS#10 request: its signature, and that its key is P-256, P-384 or Ed25519. Names in it are ignored:
 // whoever signs decides the name.

@@ -8,11 +8,14 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"math/big"
 	"net/url"
 	"os"
 	"os/exec"
@@ -353,4 +356,31 @@ func FuzzParseRequest(f *testing.F) {
 			t.Errorf("%x: %v", der, err)
 		}
 	})
+}
+
+// TestAKeyHasOneFingerprint, however a certificate encodes it.
+func TestAKeyHasOneFingerprint(t *testing.T) {
+	key, err := x509.MarshalPKIXPublicKey(&rsa.PublicKey{N: new(big.Int).SetBit(big.NewInt(1), 2047, 1), E: 65537})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var info struct {
+		Algorithm pkix.AlgorithmIdentifier
+		Key       asn1.BitString
+	}
+	if _, err := asn1.Unmarshal(key, &info); err != nil {
+		t.Fatal(err)
+	}
+	info.Key = asn1.BitString{Bytes: slices.Concat(info.Key.Bytes, []byte{0, 0}), BitLength: info.Key.BitLength + 16}
+	padded, err := asn1.Marshal(info)
+	if err != nil {
+		t.Fatal(err)
+	}
+	public, err := x509.ParsePKIXPublicKey(padded)
+	if err != nil {
+		return // then no certificate has it
+	}
+	if pki.Fingerprint(&x509.Certificate{RawSubjectPublicKeyInfo: padded, PublicKey: public}) != sha256.Sum256(key) {
+		t.Error("two bytes after the key make it another")
+	}
 }

@@ -85,7 +85,11 @@ func clientKeyHash(path string) ([]byte, error) {
 		}
 		key = all[0].RawSubjectPublicKeyInfo
 	}
-	if _, err := x509.ParsePKIXPublicKey(key); err != nil {
+	public, err := x509.ParsePKIXPublicKey(key)
+	if err == nil {
+		key, err = x509.MarshalPKIXPublicKey(public) // as nodes do: see pki.Fingerprint
+	}
+	if err != nil {
 		return nil, badArgument(path+" holds neither a PEM certificate nor a PEM public key, or more than one", "")
 	}
 	sum := sha256.Sum256(key)
