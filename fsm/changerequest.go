@@ -182,7 +182,7 @@ func (x *execution) basis(needs []Approval) [32]byte {
 		k.Versions = slices.Clone(k.Versions)
 		for i := range k.Versions { // and these when the master is rotated
 			v := &k.Versions[i]
-			v.Generation, v.Blob, v.MAC, v.Tainted, v.Alias = 0, nil, nil, nil, nil
+			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
 		}
 		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !l.Chooses(on.Key) }))
 	}

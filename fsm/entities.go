@@ -300,8 +300,9 @@ type KeyVersion struct {
 	Tainted     []byte       `cbor:"22,keyasint,omitempty"` // of a compromised version: see materialHash. It outlives the material
 	// MadeBy is the device or module that generated the material, in the words of its node. Empty: it was made elsewhere, or by a release that did not say.
 	MadeBy string `cbor:"23,keyasint,omitempty"`
-	// Alias is the materialHash that an imported secret would have with the other Exportable. It ends with its master, and outlives the material only beside Tainted.
-	Alias []byte `cbor:"24,keyasint,omitempty"`
+	// Aliases are other values of materialHash by which a secret may have twins: with the other Exportable if it was imported, and under former masters.
+	// They outlive the material only beside Tainted.
+	Aliases [][]byte `cbor:"24,keyasint,omitempty"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

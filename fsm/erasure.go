@@ -65,7 +65,7 @@ const MaxErased = 256
 func (v KeyVersion) destroying(now Time) KeyVersion {
 	v.State, v.Blob, v.MAC = StateDestroying, nil, nil
 	if len(v.Tainted) == 0 {
-		v.Alias = nil
+		v.Aliases = nil
 	}
 	v.Before, v.DestroyAt = StateUnknown, 0
 	v.Destruction = &Destruction{BegunAt: now}

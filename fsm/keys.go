@@ -177,7 +177,7 @@ type Material struct {
 	Blob         []byte `cbor:"5,keyasint,omitempty"`
 	MAC          []byte `cbor:"6,keyasint,omitempty"`
 	MadeBy       string `cbor:"7,keyasint,omitempty"` // see KeyVersion
-	Alias        []byte `cbor:"8,keyasint,omitempty"` // see KeyVersion
+	Alias        []byte `cbor:"8,keyasint,omitempty"` // of an imported secret: its materialHash with the other Exportable
 }
 
 // check checks a new version: its form, the class's rules, and the master generation. Of a public one there is nothing to wrap, and nothing that
@@ -382,7 +382,9 @@ func (k *Key) tally(s *State, by int) {
 		}
 		if len(v.Tainted) > 0 {
 			k.report(s, v.Tainted, by)
-			k.report(s, v.Alias, by)
+			for _, alias := range v.Aliases {
+				k.report(s, alias, by)
+			}
 		}
 	}
 }

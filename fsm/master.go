@@ -198,7 +198,8 @@ func (c RewrapKeys) apply(x *execution) error {
 		if !ok || len(v.Blob) == 0 || v.Generation != r.From {
 			continue
 		}
-		v.Generation, v.Blob, v.MAC, v.Alias = c.Generation, w.Blob, w.MAC, nil
+		v.Aliases = k.aliasesAfterRewrap(x.state, v)
+		v.Generation, v.Blob, v.MAC = c.Generation, w.Blob, w.MAC
 		if len(v.Tainted) > 0 {
 			v.Tainted = materialHash(v.PublicKey, v.Blob)
 		}

@@ -134,7 +134,7 @@ func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action
 	v := KeyVersion{
 		Version: Version(len(k.Versions) + 1), State: StateActive,
 		CreatedAt: x.state.now, ActivatedAt: x.state.now, ChangedAt: x.state.now, ChangedIndex: x.index,
-		Generation: m.Generation, Exportable: m.Exportable, MadeInSoftware: !m.HardwareSafe && !k.PublicOnly, Imported: from.elsewhere(), PublicKey: m.PublicKey, Blob: m.Blob, MAC: m.MAC, Alias: m.Alias,
+		Generation: m.Generation, Exportable: m.Exportable, MadeInSoftware: !m.HardwareSafe && !k.PublicOnly, Imported: from.elsewhere(), PublicKey: m.PublicKey, Blob: m.Blob, MAC: m.MAC, Aliases: m.aliases(),
 	}
 	if !v.Imported {
 		v.MadeBy = m.MadeBy

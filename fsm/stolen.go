@@ -15,11 +15,8 @@ type reports struct {
 	public int // of partners' keys
 }
 
-// report counts (1) or forgets (-1) a compromised version of k by one of its hashes, if it has that one.
+// report counts (1) or forgets (-1) a compromised version of k by one of its hashes.
 func (k *Key) report(s *State, hash []byte, by int) {
-	if len(hash) == 0 {
-		return
-	}
 	n, _ := s.tainted.Get(string(hash))
 	if k.PublicOnly {
 		n.public += by
@@ -38,6 +35,26 @@ func (m Material) validAlias() error {
 		return invalid("only a secret has an alias, which is a SHA-256")
 	}
 	return nil
+}
+
+func (m Material) aliases() [][]byte {
+	if len(m.Alias) == 0 {
+		return nil
+	}
+	return [][]byte{m.Alias}
+}
+
+// aliasesAfterRewrap keeps the present hash of a secret that may have twins. Else a new master would put a stopped twin back into use.
+func (k *Key) aliasesAfterRewrap(s *State, v KeyVersion) [][]byte {
+	if len(v.PublicKey) > 0 || !k.knownElsewhere(v.Version) && len(v.Tainted) == 0 && !v.StolenTwin(s) {
+		return v.Aliases
+	}
+	return append(slices.Clip(v.Aliases), materialHash(nil, v.Blob))
+}
+
+// twinOf reports whether a version is not compromised or destroyed, and one of its hashes is reported.
+func (v *KeyVersion) twinOf(reported func(hash []byte) bool) bool {
+	return v.underlying() <= StateDeactivated && (reported(materialHash(v.PublicKey, v.Blob)) || slices.ContainsFunc(v.Aliases, reported))
 }
 
 // materialHash is the same for the same key under any name: the hash of its public half, or else of its wrapped form, which RFC 5649 makes the same each time.
@@ -84,7 +101,7 @@ func (x *execution) untainted(m Material) error {
 
 // StolenTwin reports whether a version is not compromised itself, and its material is stolen under another name.
 func (v *KeyVersion) StolenTwin(s *State) bool {
-	return AnyCompromised(s) && v.underlying() <= StateDeactivated && (isStolen(s, materialHash(v.PublicKey, v.Blob)) || isStolen(s, v.Alias))
+	return AnyCompromised(s) && v.twinOf(func(hash []byte) bool { return isStolen(s, hash) })
 }
 
 // permitTwin narrows a permission for a StolenTwin. Old data is opened as before: whoever reported the theft may have no right to this key.
@@ -102,7 +119,9 @@ func (k Key) SamePrivateKey(s *State) []KeyName {
 	stolen := map[string]bool{}
 	for _, v := range k.Versions {
 		if len(v.Tainted) > 0 {
-			stolen[string(v.Tainted)], stolen[string(v.Alias)] = true, len(v.Alias) > 0
+			for _, hash := range append(slices.Clip(v.Aliases), v.Tainted) {
+				stolen[string(hash)] = true
+			}
 		}
 	}
 	if len(stolen) == 0 {
@@ -125,8 +144,7 @@ func CountStolenTwins(s *State) int {
 func twinsOf(s *State, reported func(hash []byte) bool) (names []KeyName) {
 	s.keys.Scan(func(name KeyName, k *Key) bool {
 		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
-			same := v.underlying() <= StateDeactivated && (reported(materialHash(v.PublicKey, v.Blob)) || len(v.Alias) > 0 && reported(v.Alias))
-			return same && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(s))
+			return v.twinOf(reported) && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(s))
 		}) {
 			names = append(names, name)
 		}

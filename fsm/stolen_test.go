@@ -151,3 +151,36 @@ func TestASecretIsKnownInBothItsForms(t *testing.T) {
 		})
 	}
 }
+
+// TestANewMasterPutsNoTwinBackIntoUse, at any step, and hides none from a later report.
+func TestANewMasterPutsNoTwinBackIntoUse(t *testing.T) {
+	brought := secretKey("may not leave")
+	brought.Alias = digest("may leave")
+	for name, test := range map[string]struct {
+		twin  fsm.Command
+		order []string // "theft", or the key that is rewrapped
+	}{
+		"the same form":          {importing("twin", "aes-256-gcm", brought), []string{"theft", "reported", "twin"}},
+		"the twin first":         {importing("twin", "aes-256-gcm", brought), []string{"theft", "twin", "reported"}},
+		"the other form":         {importing("twin", "aes-256-gcm", secretKey("may leave")), []string{"theft", "reported", "twin"}},
+		"reported afterwards":    {importing("twin", "aes-256-gcm", secretKey("may leave")), []string{"twin", "reported", "theft"}},
+		"one that was made here": {importing("twin", "aes-256-gcm", secretKey("may leave")).Key, []string{"theft", "reported", "twin"}},
+	} {
+		s := openCluster(t)
+		s.must(test.twin)
+		s.must(importing("reported", "aes-256-gcm", brought))
+		s.redeal(s.change(true, 2, "ada", "bo"))
+		s.must(s.opens("n1", 2, true))
+		s.must(s.opens("n3", 2, true))
+		for n, step := range test.order {
+			if step == "theft" {
+				s.must(theftOf("reported", 0))
+			} else {
+				s.must(rewrap("n1", 2, step))
+			}
+			if got, want := s.key("twin").Versions[0].StolenTwin(s.m.State()), n >= slices.Index(test.order, "theft"); got != want {
+				t.Errorf("%s: after %q the twin is stopped: %t", name, test.order[:n+1], got)
+			}
+		}
+	}
+}

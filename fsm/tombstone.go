@@ -88,7 +88,7 @@ func (k *Key) remains() Key {
 	for i, v := range k.Versions {
 		d := v.destruction()
 		r.Versions[i] = KeyVersion{
-			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt, Tainted: v.Tainted, Alias: v.Alias,
+			Version: v.Version, State: v.State, ChangedAt: v.ChangedAt, CompromisedAt: v.CompromisedAt, OccurredAt: v.OccurredAt, Tainted: v.Tainted, Aliases: v.Aliases,
 			Destruction: &Destruction{DoneAt: d.DoneAt, Except: d.Except},
 		}
 	}

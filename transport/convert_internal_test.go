@@ -74,7 +74,7 @@ func conversions() map[string]conversion {
 		},
 			map[string]string{
 				"Tainted":      "only the state machine looks at it",
-				"Alias":        "likewise",
+				"Aliases":      "likewise",
 				"ChangedIndex": internal,
 				"Before":       internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
