@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
 	"encoding/pem"
@@ -132,6 +133,7 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign && in.key.GetIssues() != string(fsm.IssuesX509) {
 		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
 		in.noteBelievers(ctx)
+		in.noteHolders(ctx)
 	}
 	switch {
 	case in.key.GetIssues() == string(fsm.IssuesX509):
@@ -171,6 +173,32 @@ func (in *incident) noteBelievers(ctx context.Context) {
 			in.noteProvider(a.GetName())
 		} else {
 			in.noteRule(a.GetName())
+		}
+	}
+}
+
+// noteHolders notes the clients of this cluster whose key it is. Its thief may have renewed their certificates, for keys of his own.
+func (in *incident) noteHolders(ctx context.Context) {
+	keys, noted := map[string]bool{}, map[string]bool{}
+	for _, v := range in.key.GetVersions() {
+		if v.GetOrigin() != "imported" && v.GetExportedAt() == nil { // no client has a file of it
+			continue
+		}
+		reply, _ := in.client.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: in.key.GetName(), Version: v.GetVersion()})
+		if spki, err := publicKeyOf([]byte(reply.GetPem())); err == nil {
+			keys[fmt.Sprintf("%x", sha256.Sum256(spki))] = true
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
+	for page := range client.Pages(ctx, in.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) { // without the right to look there is none
+		for _, c := range page.GetItems() {
+			if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
+				noted[holder] = true
+				in.yours("shut out", "conclave pki revoke "+holder+" --reason TEXT   # the thief may have renewed its certificate")
+			}
 		}
 	}
 }
