@@ -151,6 +151,11 @@ func TestWhatDoesNotCountAsApproval(t *testing.T) {
 			b.approve(id, b.omar)
 			b.must(fsm.ChangeGroup{Name: "officers", Remove: []fsm.Who{"omar"}})
 		},
+		"whose key was reported stolen since": func(b board, id string) {
+			b.approve(id, b.omar)
+			b.must(importing("omars", "ed25519", keyPair(string(b.omar.signed(nil).Key))))
+			b.must(theftOf("omars", 0))
+		},
 		"who was revoked since": func(b board, id string) {
 			b.approve(id, b.omar)
 			b.must(fsm.RevokeCertificates{Serial: "b2", Reason: "stolen"})

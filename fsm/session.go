@@ -62,9 +62,10 @@ func (p *Provider) check(life time.Duration) error {
 
 // Session is what an API token has that came of a login.
 type Session struct {
-	Vouched     uint64   `cbor:"1,keyasint,omitempty"` // ForeignAuthority.Since at the login
-	Groups      []string `cbor:"2,keyasint,omitempty"` // as the provider said at the login, sorted
-	FactorUntil Time     `cbor:"3,keyasint,omitempty"`
+	Vouched     uint64      `cbor:"1,keyasint,omitempty"` // ForeignAuthority.Since at the login
+	Groups      []string    `cbor:"2,keyasint,omitempty"` // as the provider said at the login, sorted
+	FactorUntil Time        `cbor:"3,keyasint,omitempty"`
+	Signer      Fingerprint `cbor:"4,keyasint,omitzero"` // the provider's key that signed for the login
 }
 
 // Session is zero unless the credential is one.
@@ -111,6 +112,9 @@ func (c OpenSession) apply(x *execution) error {
 	}
 	if err := cmp.Or(a.Stands(), c.check()); err != nil {
 		return err
+	}
+	if Stolen(x.state, c.Session.Signer) {
+		return refuse(CodeDenied, "provider %s signs with a key that is recorded as compromised here: it needs a new one", a.Name)
 	}
 	who, known := c.person(x.state)
 	d, denied := a.Denies("", strings.TrimPrefix(who.ID.Name(), a.Name+"/"))

@@ -77,7 +77,7 @@ func AnyCompromised(s *State) bool { return s.tainted.Len() > 0 || s.lostTaints.
 func ReportedCompromised(s *State, key Fingerprint) bool { return isTainted(s, key[:]) }
 
 // Stolen reports whether a public key is that of a compromised version whose private half was here.
-func Stolen(s *State, key Fingerprint) bool { return isStolen(s, key[:]) }
+func Stolen(s *State, key Fingerprint) bool { return AnyCompromised(s) && isStolen(s, key[:]) }
 
 func isTainted(s *State, hash []byte) bool {
 	_, known := s.tainted.Get(string(hash))

@@ -184,3 +184,14 @@ func TestANewMasterPutsNoTwinBackIntoUse(t *testing.T) {
 		}
 	}
 }
+
+// TestAStolenKeyOpensNoSession as a provider's.
+func TestAStolenKeyOpensNoSession(t *testing.T) {
+	s := cluster(t, true)
+	s.must(provider("sso"))
+	s.must(importing("reported", "ed25519", keyPair("stolen")))
+	s.must(theftOf("reported", 0))
+	open := s.opening("1", "kim@example.com", "a")
+	open.Session.Signer = sha256.Sum256([]byte("stolen"))
+	s.turnsDown(open, fsm.CodeDenied, "compromised")
+}

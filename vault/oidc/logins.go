@@ -134,7 +134,7 @@ func (l *Logins) verify(ctx context.Context, s *fsm.State, a *fsm.ForeignAuthori
 	if err != nil {
 		return fsm.OpenSession{}, err
 	}
-	payload, err := keys.VerifySignature(ctx, token) // here, because go-oidc would hide that the provider is away
+	payload, signer, err := keys.verify(ctx, token) // here, because go-oidc would hide that the provider is away
 	if err != nil {
 		return fsm.OpenSession{}, err
 	}
@@ -157,7 +157,7 @@ func (l *Logins) verify(ctx context.Context, s *fsm.State, a *fsm.ForeignAuthori
 		return fsm.OpenSession{}, errors.New("this cluster has issued it, and takes none of its own tokens for a login")
 	}
 	open, err := said.session(a.Provider)
-	open.Provider, open.Key, open.Session.Vouched = a.Name, secret, a.Since
+	open.Provider, open.Key, open.Session.Vouched, open.Session.Signer = a.Name, secret, a.Since, signer
 	return open, err
 }
 

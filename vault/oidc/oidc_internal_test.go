@@ -24,7 +24,7 @@ func TestKeysFollowTheProvider(t *testing.T) {
 	after := func(d time.Duration, what, token string, good bool) error {
 		t.Helper()
 		now += d
-		_, err := keys.VerifySignature(t.Context(), token)
+		_, _, err := keys.verify(t.Context(), token)
 		if (err == nil) != good {
 			t.Errorf("%s: %v", what, err)
 		}

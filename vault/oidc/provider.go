@@ -2,6 +2,7 @@ package oidc
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -13,6 +14,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/conclave-vault/conclave/fsm"
 )
 
 const (
@@ -81,28 +84,29 @@ type keySet struct {
 	triedEver      bool
 }
 
-// VerifySignature implements oidc.KeySet.
-func (s *keySet) VerifySignature(ctx context.Context, token string) ([]byte, error) {
+// verify returns the payload of a token, and which of the provider's keys has signed it.
+func (s *keySet) verify(ctx context.Context, token string) (payload []byte, signer fsm.Fingerprint, err error) {
 	signed, err := jose.ParseSignedCompact(token, algorithms)
 	if err != nil {
-		return nil, err
+		return nil, signer, err
 	}
 	id := signed.Signatures[0].Header.KeyID
 	for _, again := range []bool{false, true} { // an unknown key may be a new one
 		keys, err := s.current(ctx, again)
 		if err != nil {
-			return nil, err
+			return nil, signer, err
 		}
 		for _, key := range keys {
 			if id != "" && key.KeyID != id {
 				continue
 			}
 			if payload, err := signed.Verify(key); err == nil {
-				return payload, nil
+				spki, err := x509.MarshalPKIXPublicKey(key.Key)
+				return payload, sha256.Sum256(spki), err
 			}
 		}
 	}
-	return nil, errors.New("no key of the provider has signed it")
+	return nil, signer, errors.New("no key of the provider has signed it")
 }
 
 // current returns the keys, and fetches them first if they are old or again is set. A try that comes too soon waits, so a token of a new key is not refused.

@@ -281,6 +281,8 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		return "", fmt.Errorf("%w: serial %s was issued to somebody else", ErrUnauthenticated, p.Serial)
 	case fsm.Stolen(s, p.Key) || rec.Token != nil && fsm.Stolen(s, rec.Token.Terms.ClientKey):
 		return "", errStolen
+	case fsm.Stolen(s, rec.Session().Signer):
+		return "", fmt.Errorf("%w: the provider's key that signed for your session is recorded as compromised here; when it has a new one: conclave login", ErrUnauthenticated)
 	}
 	return rec.Role, nil
 }

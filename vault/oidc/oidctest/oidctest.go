@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -71,6 +72,15 @@ func (p *Provider) Rotate() {
 		p.t.Fatal(err)
 	}
 	p.store.key.Store(&key{rand.Text(), private})
+}
+
+// PublicKey is that of its signing key (DER SubjectPublicKeyInfo).
+func (p *Provider) PublicKey() []byte {
+	der, err := x509.MarshalPKIXPublicKey(&p.store.key.Load().private.PublicKey)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return der
 }
 
 // Token is one for a program, as Kubernetes gives it to a pod: good for an hour, with these claims beside the usual ones or in their place.
