@@ -50,14 +50,9 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		return "", err
 	}
 	k, version := reply.GetKey(), req.GetVersion()
-	var stops []string
-	for _, v := range k.GetVersions() {
-		if (version == 0 || v.GetVersion() == version) && slices.Contains([]string{"pre-active", "active", "suspended", "deactivated"}, v.GetState()) {
-			stops = append(stops, fmt.Sprint(v.GetVersion()))
-		}
-	}
+	stops := versionsIn(k, version, "pre-active", "active", "suspended", "deactivated")
 	if len(stops) == 0 {
-		return "", nil
+		return Unrecognised(k, version), nil
 	}
 	kept := "what they encrypted or authenticated stays readable for administrators and whom a grant of key.exception allows, with a reason that is logged (--reason)"
 	if hsm.Algorithm(k.GetAlgorithm()).Family() == hsm.FamilySign {
@@ -73,6 +68,29 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
 		kept += ".\nCopies of it under other names stop too, and so do logins that rest on it"
 	}
-	return fmt.Sprintf("%d of %d versions of key %s stop for good (%s), and this cannot be undone: nobody signs, encrypts or agrees with them again;\n%s.\nA new version takes over with: conclave key rotate %s",
-		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName()), nil
+	return strings.TrimSpace(fmt.Sprintf("%d of %d versions of key %s stop for good (%s), and this cannot be undone: nobody signs, encrypts or agrees with them again;\n%s.\nA new version takes over with: conclave key rotate %s\n%s",
+		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName(), Unrecognised(k, version))), nil
+}
+
+// versionsIn lists the numbers of a key's versions that are in one of some states; of one version only, unless that is 0.
+func versionsIn(k *vaultpb.Key, version uint32, states ...string) (numbers []string) {
+	for _, v := range k.GetVersions() {
+		if (version == 0 || v.GetVersion() == version) && slices.Contains(states, v.GetState()) {
+			numbers = append(numbers, fmt.Sprint(v.GetVersion()))
+		}
+	}
+	return numbers
+}
+
+// Unrecognised says of which versions the cluster would not know a copy if their theft were reported now; empty if there is none. Version 0: of the whole key.
+func Unrecognised(k *vaultpb.Key, version uint32) string {
+	states := []string{"destroyed"}
+	if !hsm.Algorithm(k.GetAlgorithm()).Asymmetric() { // a pair keeps its public half until the end
+		states = append(states, "destroying")
+	}
+	gone := versionsIn(k, version, states...)
+	if len(gone) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("warning: nothing is left of version %s of %s by which to recognise a copy: report each copy yourself, and do not import it again", strings.Join(gone, ", "), k.GetName())
 }

@@ -114,6 +114,9 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		return err
 	}
 	in.key, in.twins = reply.GetKey(), reply
+	if warning := advice.Unrecognised(in.key, 0); warning != "" {
+		in.env.say("%s", warning)
+	}
 	err = in.step(ctx, "suspend", in.has("active", "deactivated") && in.key.GetState() != "suspended", "key suspend "+name+" --reason TEXT", "Key "+name+" stops on every node; conclave key resume undoes it.",
 		in.change(ctx, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: in.reason}))
 	if err != nil {
