@@ -11,6 +11,7 @@ type PendingBarrier struct {
 	Subject string `cbor:"2,keyasint,omitempty"` // what it restricts, as in Event.Subject
 	At      Time   `cbor:"3,keyasint,omitempty"`
 	Mild    bool   `cbor:"4,keyasint,omitempty"` // it takes nothing away: nobody looks for its end in the lifecycle log
+	Wide    bool   `cbor:"5,keyasint,omitempty"` // it names one key, and stops copies and logins too: it is waited for as if it were about all
 }
 
 // Barriers answers what is known to be in force everywhere, and what is not yet.
@@ -44,7 +45,7 @@ func (b Barriers) LeasesOver(index uint64) bool {
 // is not pending, or if graces hold it: their holders must have applied it, and a fence does not say so.
 func (b Barriers) Key(index uint64) string {
 	pending, _ := deref(b.state.barriers.Get(index))
-	if _, isKey := cutKey(pending.Subject); isKey && len(GracesOf(b.state).Holding(index)) == 0 {
+	if _, isKey := cutKey(pending.Subject); isKey && !pending.Wide && len(GracesOf(b.state).Holding(index)) == 0 {
 		return pending.Subject
 	}
 	return ""
@@ -70,7 +71,7 @@ func (b Barriers) Lease(index uint64) LeaseMode {
 	}
 	pending, _ := deref(b.state.barriers.Get(index))
 	name, isKey := cutKey(pending.Subject)
-	if k := b.state.KeyRecord(name); isKey && k != nil {
+	if k := b.state.KeyRecord(name); isKey && k != nil && !pending.Wide {
 		if c := b.state.Classes().Record(k.Class); c != nil {
 			return c.Lease
 		}
@@ -126,9 +127,19 @@ func (k *Key) openBarrier(x *execution) error {
 		return err
 	}
 	x.restrict(keySubject(k.Name))
+	if before, pending := x.state.barriers.Get(k.Barrier.Index); pending && before.Wide { // the key shows its latest barrier only
+		x.widenBarrier()
+	}
 	k.Barrier = Barrier{State: BarrierPending, Index: x.index}
 	k.Revision = x.index
 	return nil
+}
+
+// widenBarrier makes the one that this entry has opened Wide.
+func (x *execution) widenBarrier() {
+	b, _ := deref(x.state.barriers.Get(x.index))
+	b.Wide = true
+	x.state.barriers.Set(x.index, &b)
 }
 
 // CompleteBarrier is the leader's word that the restriction committed at Restriction is in force everywhere, but for the graces that still hold it.

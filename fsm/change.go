@@ -66,6 +66,9 @@ func (c ChangeKey) apply(x *execution) error {
 		return err
 	}
 	c.logTaints(x, k, fit)
+	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
+		x.widenBarrier()
+	}
 	c.change(x, k, fit)
 	return nil
 }

@@ -86,8 +86,8 @@ func (w *graceWatch) finish(x *execution) {
 		return
 	}
 	held := heldBarrier{PendingBarrier: b, Node: w.stopped(x)}
-	if name, isKey := cutKey(b.Subject); isKey { // such an entry changes that key and nothing else
-		if !w.hasKey(w.before.KeyRecord(name)) {
+	if name, isKey := cutKey(b.Subject); isKey { // such an entry changes that key, and by a theft who logs in
+		if k := w.before.KeyRecord(name); !w.hasKey(k) && !(b.Wide && w.logins(s, k)) {
 			return
 		}
 		s.former.Set(b.Subject, &formerSubject{b.Subject, x.index})
@@ -207,6 +207,18 @@ func (w *graceWatch) identities(s *State) bool {
 		differs(w.before.groups, s.groups, moved) ||
 		differs(w.before.foreign, s.foreign, func(a *ForeignAuthority) bool { return w.deniesSerial(s, a) }) ||
 		slices.ContainsFunc(named, func(who Who) bool { return w.vouching(s, who) })
+}
+
+// logins reports whether the theft of a key may shut a covered identity out. Its twins decrypt as before. Nobody here knows the chain of a company's client.
+func (w *graceWatch) logins(s *State, k *Key) bool {
+	if !slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return len(v.PublicKey) > 0 }) {
+		return false
+	}
+	named := w.named()
+	return slices.ContainsFunc(named, func(who Who) bool { return who.Authority() != "" }) ||
+		slices.ContainsFunc(s.certificates.Values(), func(c *Certificate) bool {
+			return c.restsOnStolen(s) && !c.restsOnStolen(w.before) && slices.Contains(named, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
+		})
 }
 
 // in reads the table, as commands must.

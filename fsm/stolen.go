@@ -99,6 +99,16 @@ func (x *execution) untainted(m Material) error {
 	return nil
 }
 
+// theftReaches reports whether the theft of a version may stop more than its key. Any key pair may stand in a client's chain; a secret has twins only if it was outside.
+func (k *Key) theftReaches(n Version) bool {
+	return !k.PublicOnly && (len(k.Versions[n-1].PublicKey) > 0 || k.knownElsewhere(n))
+}
+
+// restsOnStolen reports whether a credential rests on a stolen key: its own, the one that it is bound to, or the provider's.
+func (c *Certificate) restsOnStolen(s *State) bool {
+	return Stolen(s, c.Key) || c.Token != nil && (Stolen(s, c.Token.Terms.ClientKey) || Stolen(s, c.Token.Session.Signer))
+}
+
 // StolenTwin reports whether a version is not compromised itself, and its material is stolen under another name.
 func (v *KeyVersion) StolenTwin(s *State) bool {
 	return AnyCompromised(s) && v.twinOf(func(hash []byte) bool { return isStolen(s, hash) })

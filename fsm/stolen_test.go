@@ -195,3 +195,58 @@ func TestAStolenKeyOpensNoSession(t *testing.T) {
 	open.Session.Signer = sha256.Sum256([]byte("stolen"))
 	s.turnsDown(open, fsm.CodeDenied, "compromised")
 }
+
+// TestATheftIsWaitedForAsFarAsItReaches: copies and logins may be served under the longest lease, and no fence of the key keeps a node from them.
+func TestATheftIsWaitedForAsFarAsItReaches(t *testing.T) {
+	for name, test := range map[string]struct {
+		made fsm.Command
+		wide bool
+	}{
+		"a pair":                   {importing("k", "ed25519", keyPair("k")).Key, true},
+		"an imported secret":       {importing("k", "aes-256-gcm", secretKey("k")), true},
+		"a secret that never left": {importing("k", "aes-256-gcm", secretKey("k")).Key, false},
+		"a partner's key":          {partnerWith("k", "k"), false},
+	} {
+		s := cluster(t, true)
+		s.must(test.made)
+		for _, order := range []fsm.ChangeKey{{Name: "k", Action: fsm.ActionSuspend, Reason: "in doubt"}, theftOf("k", 0)} {
+			at, wide := s.must(order).Index, test.wide && order.Action != fsm.ActionSuspend
+			if b := s.m.State().Barriers(); (b.Lease(at) == fsm.LeaseAvailable) != wide || (b.Key(at) == "") != wide {
+				t.Errorf("%s, %s: lease %s, fence %q", name, order.Action, b.Lease(at), b.Key(at))
+			}
+		}
+		// Else the key would show that all is in force when only the later change is.
+		if at := s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy}).Index; (s.m.State().Barriers().Lease(at) == fsm.LeaseAvailable) != test.wide {
+			t.Errorf("%s: the next change waits for the lease %s", name, s.m.State().Barriers().Lease(at))
+		}
+	}
+}
+
+// TestATheftWaitsForAGraceThatMayRestOnIt. Nobody here knows the chain of a company's client.
+func TestATheftWaitsForAGraceThatMayRestOnIt(t *testing.T) {
+	for _, test := range []struct {
+		clients string // that may decrypt without a quorum
+		stolen  string // whose key; empty: an AES key
+		waits   bool
+	}{
+		{"api", "c1", true}, {"api", "b1", false}, {"api,corp/api", "b1", true}, {"api,corp/api", "", false},
+	} {
+		d := newDialect(t)
+		d.say("cluster")
+		for line := range strings.SplitSeq("unsealed n1 alone; unsealed n3 alone; issue user api c1; issue user bob b1; trust corp; class-create k8s grace=24h for="+test.clients+"; take n1; take n3", ";") {
+			d.order(line)
+		}
+		if test.stolen == "" {
+			d.must(importing("k", "aes-256-gcm", secretKey("k")))
+		} else {
+			d.must(importing("k", "ed25519", keyPair(string(d.holder(test.stolen).signed(nil).Key))))
+		}
+		at := d.order("compromise k reason=r")
+		if done := d.m.State().Barriers().Done(at); done == test.waits {
+			t.Errorf("%+v: done: %t", test, done)
+		}
+		if d.order("age n3 passed=30h"); d.key("k").Barrier.State == fsm.BarrierPending {
+			t.Errorf("%+v: pending after the end", test)
+		}
+	}
+}
