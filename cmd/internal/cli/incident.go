@@ -306,7 +306,7 @@ func (in *incident) step(ctx context.Context, name string, needed bool, command,
 	if kind.Of(err) == kind.KeyState && name == "suspend" { // nothing of it is in use
 		state = "not needed"
 		return nil
-	} else if kind.Metadata(err)[kind.MetaUntil] != "" { // a lost node may decrypt for a day yet: the next steps cannot wait for that
+	} else if kind.Of(err) == kind.BarrierPending { // a lost node may serve for a minute yet, or decrypt for a day: the next steps cannot wait for that
 		state = "pending"
 		reply, err = in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: in.key.GetName()})
 		in.key = cmp.Or(reply.GetKey(), in.key)
@@ -338,6 +338,9 @@ func (in *incident) survey(ctx context.Context, back trial) object {
 	}
 	uses, err := back.uses(ctx, in.env, in.client, &vaultpb.ReplayUsesRequest{Key: name})
 	part("uses", "who used it since "+cmp.Or(back.since, lastDays+" ago"), usedTable, uses, err)
+	if len(uses.GetUnanswered()) > 0 { // the record is kept, and the warnings are not
+		record = record.with("uses_missing", message(uses.ProtoReflect()).get("unanswered"))
+	}
 	action := cmp.Or(map[hsm.Family]string{hsm.FamilySign: "sign", hsm.FamilyMAC: "mac", hsm.FamilyAgree: "derive", hsm.FamilyDecapsulate: "decapsulate"}[hsm.Algorithm(in.key.GetAlgorithm()).Family()], "decrypt")
 	if in.key.GetIssues() != "" {
 		action = "issue"
