@@ -128,18 +128,18 @@ func (k *Key) openBarrier(x *execution) error {
 	}
 	x.restrict(keySubject(k.Name))
 	if before, pending := x.state.barriers.Get(k.Barrier.Index); pending && before.Wide { // the key shows its latest barrier only
-		x.widenBarrier()
+		x.state.Barriers().widen(x.index)
 	}
 	k.Barrier = Barrier{State: BarrierPending, Index: x.index}
 	k.Revision = x.index
 	return nil
 }
 
-// widenBarrier makes the one that this entry has opened Wide.
-func (x *execution) widenBarrier() {
-	b, _ := deref(x.state.barriers.Get(x.index))
-	b.Wide = true
-	x.state.barriers.Set(x.index, &b)
+// widen makes the barrier at an index Wide.
+func (b Barriers) widen(index uint64) {
+	opened, _ := deref(b.state.barriers.Get(index))
+	opened.Wide = true
+	b.state.barriers.Set(index, &opened)
 }
 
 // CompleteBarrier is the leader's word that the restriction committed at Restriction is in force everywhere, but for the graces that still hold it.

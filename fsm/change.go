@@ -67,7 +67,7 @@ func (c ChangeKey) apply(x *execution) error {
 	}
 	c.logTaints(x, k, fit)
 	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
-		x.widenBarrier()
+		x.state.Barriers().widen(x.index)
 	}
 	c.change(x, k, fit)
 	return nil

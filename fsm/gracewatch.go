@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"crypto/sha256"
 	"slices"
 	"strings"
 )
@@ -211,13 +212,19 @@ func (w *graceWatch) identities(s *State) bool {
 
 // logins reports whether the theft of a key may shut a covered identity out. Its twins decrypt as before. Nobody here knows the chain of a company's client.
 func (w *graceWatch) logins(s *State, k *Key) bool {
-	if !slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return len(v.PublicKey) > 0 }) {
+	pairs := map[Fingerprint]bool{}
+	for _, v := range k.Versions {
+		if len(v.PublicKey) > 0 {
+			pairs[sha256.Sum256(v.PublicKey)] = true
+		}
+	}
+	if len(pairs) == 0 {
 		return false
 	}
 	named := w.named()
 	return slices.ContainsFunc(named, func(who Who) bool { return who.Authority() != "" }) ||
 		slices.ContainsFunc(s.certificates.Values(), func(c *Certificate) bool {
-			return c.restsOnStolen(s) && !c.restsOnStolen(w.before) && slices.Contains(named, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
+			return c.restsOn(func(key Fingerprint) bool { return pairs[key] }) && slices.Contains(named, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
 		})
 }
 

@@ -65,7 +65,8 @@ type Session struct {
 	Vouched     uint64      `cbor:"1,keyasint,omitempty"` // ForeignAuthority.Since at the login
 	Groups      []string    `cbor:"2,keyasint,omitempty"` // as the provider said at the login, sorted
 	FactorUntil Time        `cbor:"3,keyasint,omitempty"`
-	Signer      Fingerprint `cbor:"4,keyasint,omitzero"` // the provider's key that signed for the login
+	Signer      Fingerprint `cbor:"4,keyasint,omitzero"`  // the provider's key that signed for the login
+	ShutOut     bool        `cbor:"5,keyasint,omitempty"` // its holder was denied, or its provider changed or removed: see makeRoom
 }
 
 // Session is zero unless the credential is one.
@@ -245,14 +246,17 @@ func (c OpenSession) person(s *State) (_ person, known bool) {
 }
 
 // makeRoom forgets the sessions that have expired, unless there are too many others. A revoked one counts until then, so nobody fills the log by logging in and out.
+// Those that an administrator's order or the report of a theft has shut out do not count, or a thief would keep the rightful holder out. They stay while there is room.
 func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
-	var expired []string
+	var forgotten, shutOut []string
 	all, own := 0, 0
 	for _, t := range x.state.certificates.Values() {
 		switch {
 		case t.Role != RoleForeign:
 		case x.state.now.After(t.NotAfter):
-			expired = append(expired, t.Serial)
+			forgotten = append(forgotten, t.Serial)
+		case t.Session().ShutOut || Stolen(x.state, t.Session().Signer):
+			shutOut = append(shutOut, t.Serial)
 		case t.Name == id.Name():
 			own++
 			fallthrough
@@ -260,13 +264,17 @@ func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
 			all++
 		}
 	}
+	if all+len(shutOut) >= maxSessions {
+		forgotten = append(forgotten, shutOut...)
+	}
 	switch {
-	case own >= maxOwnSessions || all >= maxSessions || x.state.certificates.Len()-len(expired) >= MaxCertificates:
-		return refuse(CodeLimit, "%d sessions of yours and %d in all have not expired yet, which is the limit: keep a session instead of logging in for each call", own, all)
+	case own >= maxOwnSessions || all >= maxSessions || x.state.certificates.Len()-len(forgotten) >= MaxCertificates:
+		return refuse(CodeLimit, "%d sessions of yours and %d in all have not expired yet, which is the limit: keep a session instead of logging in for each call. "+
+			"If they are a thief's, an administrator frees their places: conclave provider deny, and then the same with --undo", own, all)
 	case !known && x.state.identities.Len() >= MaxIdentities*4/5: // the rest is for those whom administrators name
 		return refuse(CodeLimit, "%d people and programs are known, which is the limit: names are never given away", x.state.identities.Len())
 	}
-	for _, serial := range expired {
+	for _, serial := range forgotten {
 		x.state.certificates.Delete(serial)
 	}
 	return nil
@@ -275,8 +283,16 @@ func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
 // endSessions revokes those of a provider, or of one of its identities. They stay ended when he is accepted again.
 func (x *execution) endSessions(provider, identity, why string) {
 	for _, t := range x.state.certificates.Values() {
-		if name, of := strings.CutPrefix(t.Name, provider+"/"); of && t.Role == RoleForeign && t.valid(x.state.now) && (identity == "" || name == identity) {
-			t.revoke(x, why)
+		name, of := strings.CutPrefix(t.Name, provider+"/")
+		if !of || t.Role != RoleForeign || t.Token == nil || t.Session().ShutOut || identity != "" && name != identity {
+			continue
+		}
+		session, token := *t, *t.Token
+		session.Token, token.Session.ShutOut = &token, true
+		if session.valid(x.state.now) {
+			session.revoke(x, why)
+		} else {
+			x.state.certificates.Set(session.Serial, &session)
 		}
 	}
 }

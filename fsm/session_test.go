@@ -296,3 +296,31 @@ func TestAFirstSecurityKeyOutdatesNoReset(t *testing.T) {
 	s.by(thief, fsm.CodeOK, securityKey("his"))
 	s.must(reset)
 }
+
+// TestAThiefWhoIsShutOutKeepsNoPlaces, not even those of sessions that he has ended himself. Until then they count.
+func TestAThiefWhoIsShutOutKeepsNoPlaces(t *testing.T) {
+	changed, returning := provider("sso"), provider("sso")
+	changed.Authority.MaxLife, returning.Returning = 2*time.Hour, true
+	for name, orders := range map[string][]fsm.Command{
+		"denied":   {fsm.DenyForeign{Authority: "sso", Identity: "kim"}, fsm.DenyForeign{Authority: "sso", Identity: "kim", Undo: true}},
+		"changed":  {changed},
+		"removed":  {fsm.DistrustAuthority{Name: "sso"}, returning},
+		"reported": {importing("k", "ed25519", keyPair("stolen")), theftOf("k", 0)},
+	} {
+		s := cluster(t, true)
+		s.must(provider("sso"))
+		for n := range 512 {
+			open := s.opening("1", "kim", fmt.Sprint(n))
+			open.Session.Signer = fsm.Fingerprint(digest("stolen"))
+			thief := s.login(open)
+			s.by(thief, fsm.CodeOK, fsm.RevokeToken{ID: thief.shown.Serial})
+		}
+		s.turnsDown(s.opening("1", "kim", "honest"), fsm.CodeLimit, "provider deny")
+		for _, order := range orders {
+			s.must(order)
+		}
+		if r, _ := s.apply(s.opening("1", "kim", "honest")); r.Code != fsm.CodeOK {
+			t.Errorf("%s: %s", name, r.Message)
+		}
+	}
+}

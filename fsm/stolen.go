@@ -93,8 +93,11 @@ func isStolen(s *State, hash []byte) bool {
 
 // untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
 func (x *execution) untainted(m Material) error {
-	if isTainted(x.state, materialHash(m.PublicKey, m.Blob)) || isTainted(x.state, m.Alias) {
+	switch hash := materialHash(m.PublicKey, m.Blob); {
+	case isStolen(x.state, hash) || isStolen(x.state, m.Alias):
 		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
+	case isTainted(x.state, hash):
+		return refuse(CodeState, "the public half of this key is recorded as compromised here: make another one. That report has stopped no login and no copy: see conclave help stolen-key")
 	}
 	return nil
 }
@@ -104,9 +107,9 @@ func (k *Key) theftReaches(n Version) bool {
 	return !k.PublicOnly && (len(k.Versions[n-1].PublicKey) > 0 || k.knownElsewhere(n))
 }
 
-// restsOnStolen reports whether a credential rests on a stolen key: its own, the one that it is bound to, or the provider's.
-func (c *Certificate) restsOnStolen(s *State) bool {
-	return Stolen(s, c.Key) || c.Token != nil && (Stolen(s, c.Token.Terms.ClientKey) || Stolen(s, c.Token.Session.Signer))
+// restsOn reports whether a credential rests on a key that matches: its own, the one that it is bound to, or the provider's.
+func (c *Certificate) restsOn(match func(Fingerprint) bool) bool {
+	return match(c.Key) || c.Token != nil && (match(c.Token.Terms.ClientKey) || match(c.Token.Session.Signer))
 }
 
 // StolenTwin reports whether a version is not compromised itself, and its material is stolen under another name.

@@ -236,14 +236,18 @@ func TestATheftWaitsForAGraceThatMayRestOnIt(t *testing.T) {
 		for line := range strings.SplitSeq("unsealed n1 alone; unsealed n3 alone; issue user api c1; issue user bob b1; trust corp; class-create k8s grace=24h for="+test.clients+"; take n1; take n3", ";") {
 			d.order(line)
 		}
-		if test.stolen == "" {
-			d.must(importing("k", "aes-256-gcm", secretKey("k")))
-		} else {
-			d.must(importing("k", "ed25519", keyPair(string(d.holder(test.stolen).signed(nil).Key))))
+		for _, name := range []string{"k", "twin"} {
+			if test.stolen == "" {
+				d.must(importing(name, "aes-256-gcm", secretKey("k")))
+			} else {
+				d.must(importing(name, "ed25519", keyPair(string(d.holder(test.stolen).signed(nil).Key))))
+			}
 		}
-		at := d.order("compromise k reason=r")
-		if done := d.m.State().Barriers().Done(at); done == test.waits {
-			t.Errorf("%+v: done: %t", test, done)
+		for _, name := range []string{"k", "twin"} {
+			at := d.order("compromise " + name + " reason=r")
+			if done := d.m.State().Barriers().Done(at); done == test.waits {
+				t.Errorf("%+v, %s: done: %t", test, name, done)
+			}
 		}
 		if d.order("age n3 passed=30h"); d.key("k").Barrier.State == fsm.BarrierPending {
 			t.Errorf("%+v: pending after the end", test)
