@@ -129,6 +129,9 @@ func tokenToPB(t fsm.Certificate) *vaultpb.Token {
 		Ttl: period(terms.TTL), Networks: terms.Networks, Keys: terms.Keys, Revoked: t.RevokedAt != 0, Reason: t.Reason, IssuedBy: string(t.By), IssuedWith: t.With,
 		Groups: t.Session().Groups, FactorUntil: stamp(t.Session().FactorUntil),
 	}
+	if signer := t.Session().Signer; signer != (fsm.Fingerprint{}) {
+		pb.ProviderKeySha256 = signer.String()
+	}
 	if t.Token.Bound() {
 		pb.ClientKeySha256 = hex.EncodeToString(terms.ClientKey[:])
 	}

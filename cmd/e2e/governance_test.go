@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"bufio"
+	"crypto/x509"
 	"encoding/pem"
 	"os"
 	"os/exec"
@@ -168,7 +169,7 @@ func (p *troupe) audit() {
 	p.who("till").exits(p, 4, "sign", "checkout/api", "--in", "message")
 }
 
-// TestLogin plays the page on logins with a real provider, which then rotates its key, and goes away.
+// TestLogin plays the page on logins with a real provider, which then rotates its key, goes away, and has its key stolen.
 func TestLogin(t *testing.T) {
 	t.Parallel()
 	p, sso, k8s := newTroupe(t, dev(t)), oidctest.Start(t), oidctest.Start(t)
@@ -220,6 +221,15 @@ func TestLogin(t *testing.T) {
 		t.Errorf("it is %s", who)
 	}
 	one.exits(t, 4, use...)
+
+	p.write("stolen.pem", string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(k8s.SigningKey())})))
+	p.admin.ok(t, "key", "import", "stolen", "--algorithm", "rsa-2048", "--plain-file", filepath.Join(p.dir, "stolen.pem"), "--form", "ecdh")
+	steps := p.admin.field(t, "steps", "incident", "stolen", "--reason", "seen in a paste", "--yes")
+	if !strings.Contains(steps, "have the provider k8s sign with a new key") || !strings.Contains(steps, "made as k8s/system:serviceaccount:web:front~2") {
+		t.Errorf("the incident has the steps %s", steps)
+	}
+	one.refuses(t, 4, "signed for your session is recorded as compromised", use...)
+	one.refuses(t, 4, "signs with a key that is recorded as compromised", login...)
 }
 
 // logsIn plays the next login, and is the person who reads what it says.

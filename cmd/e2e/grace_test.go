@@ -112,6 +112,37 @@ func TestDecryptWithoutAQuorum(t *testing.T) {
 	c.healthy(t)
 }
 
+// TestATheftWithALostNode: the report waits for the long lease of another key, and an incident does not put it off for that.
+func TestATheftWithALostNode(t *testing.T) {
+	t.Parallel()
+	c := own(t, "persistent")
+	first, second := c.issued(t, "user", "first"), c.issued(t, "user", "second")
+	c.admin.ok(t, "key", "create", "cheap", "--algorithm", "ed25519", "--class", "low", "--label", "users=first,second")
+	c.admin.ok(t, "key", "import", "first", "--algorithm", "ecdsa-p256", "--form", "ecdh", "--plain-file", first.env["CONCLAVE_KEY"])
+	c.admin.ok(t, "key", "import", "second", "--algorithm", "ecdsa-p256", "--form", "ecdh", "--plain-file", second.env["CONCLAVE_KEY"], "--class", "low")
+	last, sign := c.nodes[2], []string{"sign", "cheap", "--in", file(t, []byte("message")), "-o", "json"}
+	first.at(last.api).ok(t, sign...)
+	c.admin.ok(t, "key", "suspend", "cheap", "--reason", "a drill") // each node renews its leases for this, and the last one now asks for the long one
+	c.admin.ok(t, "key", "resume", "cheap", "--reason", "it is over")
+
+	resume := last.pause(t)
+	others := c.others(last)
+	admin := c.admin.at(others...)
+	eventually(t, 30*time.Second, "the others have a leader", func() error { return first.at(others...).run(t, sign...).has("signature") })
+	admin.exits(t, 6, "key", "revoke", "first", "--reason", "key-compromise", "--yes", "--timeout", "8s")
+	first.at(others...).refuses(t, 4, "recorded as compromised", sign...)
+	if err := admin.run(t, "incident", "first").has("not yet in force on every node"); err != nil {
+		t.Error(err)
+	}
+	admin.run(t, "incident", "second", "--reason", "a drill", "--yes", "--timeout", "28s") // its suspension alone would wait for a minute
+	second.at(others...).refuses(t, 4, "recorded as compromised", sign...)
+
+	resume()
+	eventually(t, 90*time.Second, "the report is in force", func() error { return admin.run(t, "key", "get", "first", "--field", "barrier.state").has("done") })
+	first.at(last.api).exits(t, 4, sign...)
+	c.healthy(t)
+}
+
 // graces waits until each node has one.
 func (c *cluster) graces(t *testing.T) {
 	t.Helper()

@@ -8131,25 +8131,26 @@ func (x *ListTokensReply) GetIndex() uint64 {
 
 // Token is what the cluster knows of an API token. See CreateTokenRequest.
 type Token struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // no secret; logs have it where they have a certificate's serial number
-	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	Name            string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	CreatedAt       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	ExpiresAt       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	RenewableUntil  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=renewable_until,json=renewableUntil,proto3" json:"renewable_until,omitempty"`
-	Ttl             *durationpb.Duration   `protobuf:"bytes,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Networks        []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
-	Keys            []string               `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`
-	ClientKeySha256 string                 `protobuf:"bytes,10,opt,name=client_key_sha256,json=clientKeySha256,proto3" json:"client_key_sha256,omitempty"` // in hex
-	Revoked         bool                   `protobuf:"varint,11,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	Reason          string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
-	IssuedBy        string                 `protobuf:"bytes,13,opt,name=issued_by,json=issuedBy,proto3" json:"issued_by,omitempty"`
-	IssuedWith      string                 `protobuf:"bytes,14,opt,name=issued_with,json=issuedWith,proto3" json:"issued_with,omitempty"`    // serial of the administrator's certificate
-	Groups          []string               `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`                              // of a session: as its provider said
-	FactorUntil     *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=factor_until,json=factorUntil,proto3" json:"factor_until,omitempty"` // of a session: how long the second factor counts that its provider saw
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Id                string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // no secret; logs have it where they have a certificate's serial number
+	Role              string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	Name              string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	CreatedAt         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	ExpiresAt         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	RenewableUntil    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=renewable_until,json=renewableUntil,proto3" json:"renewable_until,omitempty"`
+	Ttl               *durationpb.Duration   `protobuf:"bytes,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Networks          []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
+	Keys              []string               `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`
+	ClientKeySha256   string                 `protobuf:"bytes,10,opt,name=client_key_sha256,json=clientKeySha256,proto3" json:"client_key_sha256,omitempty"` // in hex
+	Revoked           bool                   `protobuf:"varint,11,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Reason            string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
+	IssuedBy          string                 `protobuf:"bytes,13,opt,name=issued_by,json=issuedBy,proto3" json:"issued_by,omitempty"`
+	IssuedWith        string                 `protobuf:"bytes,14,opt,name=issued_with,json=issuedWith,proto3" json:"issued_with,omitempty"`                        // serial of the administrator's certificate
+	Groups            []string               `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`                                                  // of a session: as its provider said
+	FactorUntil       *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=factor_until,json=factorUntil,proto3" json:"factor_until,omitempty"`                     // of a session: how long the second factor counts that its provider saw
+	ProviderKeySha256 string                 `protobuf:"bytes,17,opt,name=provider_key_sha256,json=providerKeySha256,proto3" json:"provider_key_sha256,omitempty"` // of a session: the provider's key that signed for its login, in hex
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
@@ -8292,6 +8293,13 @@ func (x *Token) GetFactorUntil() *timestamppb.Timestamp {
 		return x.FactorUntil
 	}
 	return nil
+}
+
+func (x *Token) GetProviderKeySha256() string {
+	if x != nil {
+		return x.ProviderKeySha256
+	}
+	return ""
 }
 
 type Certificate struct {
@@ -20475,7 +20483,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListTokensReply\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.conclave.vault.v1.TokenR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x04\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xfa\x04\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -20496,7 +20504,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vissued_with\x18\x0e \x01(\tR\n" +
 	"issuedWith\x12\x16\n" +
 	"\x06groups\x18\x0f \x03(\tR\x06groups\x12=\n" +
-	"\ffactor_until\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\vfactorUntil\"\xe8\x02\n" +
+	"\ffactor_until\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\vfactorUntil\x12.\n" +
+	"\x13provider_key_sha256\x18\x11 \x01(\tR\x11providerKeySha256\"\xe8\x02\n" +
 	"\vCertificate\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +

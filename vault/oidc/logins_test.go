@@ -1,6 +1,7 @@
 package oidc_test
 
 import (
+	"crypto/x509"
 	"errors"
 	"strings"
 	"testing"
@@ -31,8 +32,12 @@ func TestAStolenSigningKeyLogsNobodyIn(t *testing.T) {
 	if err != nil || n1.Control.Known(thief) != nil {
 		t.Fatalf("before the report: %v, %v", err, n1.Control.Known(thief))
 	}
+	public, err := x509.MarshalPKIXPublicKey(p.SigningKey().Public())
+	if err != nil {
+		t.Fatal(err)
+	}
 	c.Propose(fsm.CreateKey{ID: fsm.KeyID(vaulttest.Request()), Name: "stolen", Algorithm: "rsa-2048", Material: fsm.Material{
-		Generation: 1, PublicKey: p.PublicKey(), Blob: []byte("wrapped"), MAC: make([]byte, 32),
+		Generation: 1, PublicKey: public, Blob: []byte("wrapped"), MAC: make([]byte, 32),
 	}})
 	c.Propose(fsm.ChangeKey{Name: "stolen", Action: fsm.ActionCompromise, Reason: "stolen"})
 	if err := n1.Control.Known(thief); !errors.Is(err, policy.ErrUnauthenticated) {

@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -131,12 +133,17 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		})
 	}
 	if err == nil && in.reason != "" { // also what an earlier run has ordered
-		err = awaitForce(ctx, in.client, in.key)
+		err = in.await(ctx)
+	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
+		in.env.say("warning: the latest change of %s is not yet in force on every node; conclave key get %[1]s shows when it is", name)
 	}
 	if hsm.Algorithm(in.key.GetAlgorithm()).Family() == hsm.FamilySign && in.key.GetIssues() != string(fsm.IssuesX509) {
 		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
 		in.noteBelievers(ctx)
-		in.noteHolders(ctx)
+		if keys := in.fingerprints(ctx); len(keys) > 0 {
+			in.noteHolders(ctx, keys)
+			in.noteSessions(ctx, keys)
+		}
 	}
 	switch {
 	case in.key.GetIssues() == string(fsm.IssuesX509):
@@ -163,6 +170,20 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	return errors.Join(err, in.env.showItems(object{{"items", record.get("steps")}}, layout{columns, columns}))
 }
 
+// await waits until the steps are in force on every node, and notes that.
+func (in *incident) await(ctx context.Context) error {
+	if err := awaitForce(ctx, in.client, in.key); err != nil {
+		in.env.say("the steps are taken: conclave key get %s shows when they are in force. Another run with --reason would record the new version as compromised too", in.key.GetName())
+		return err
+	}
+	for _, step := range in.steps {
+		if state := &step.(object)[1]; state.value == "pending" {
+			state.value = "done"
+		}
+	}
+	return nil
+}
+
 // yours notes a step that is left to a person.
 func (in *incident) yours(step, command string) {
 	in.steps = append(in.steps, object{{"step", step}, {"state", "yours"}, {"command", command}})
@@ -180,11 +201,11 @@ func (in *incident) noteBelievers(ctx context.Context) {
 	}
 }
 
-// noteHolders notes the clients of this cluster whose key it is. Its thief may have renewed their certificates, for keys of his own.
-func (in *incident) noteHolders(ctx context.Context) {
-	keys, noted := map[string]bool{}, map[string]bool{}
+// fingerprints are those of the versions of which somebody may have a file, in hex.
+func (in *incident) fingerprints(ctx context.Context) map[string]bool {
+	keys := map[string]bool{}
 	for _, v := range in.key.GetVersions() {
-		if v.GetOrigin() != "imported" && v.GetExportedAt() == nil { // no client has a file of it
+		if v.GetOrigin() != "imported" && v.GetExportedAt() == nil {
 			continue
 		}
 		reply, _ := in.client.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: in.key.GetName(), Version: v.GetVersion()})
@@ -192,17 +213,48 @@ func (in *incident) noteHolders(ctx context.Context) {
 			keys[fmt.Sprintf("%x", sha256.Sum256(spki))] = true
 		}
 	}
-	if len(keys) == 0 {
-		return
-	}
+	return keys
+}
+
+// noteHolders notes the clients of this cluster that have one of some keys. Without the right to look there is none.
+func (in *incident) noteHolders(ctx context.Context, keys map[string]bool) {
+	noted := map[string]bool{}
 	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
-	for page := range client.Pages(ctx, in.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) { // without the right to look there is none
+	for page := range client.Pages(ctx, in.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) {
 		for _, c := range page.GetItems() {
 			if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
 				noted[holder] = true
-				in.yours("shut out", "conclave pki revoke "+holder+" --reason TEXT   # the thief may have renewed its certificate")
+				in.yours("shut out", "conclave pki revoke "+holder+" --reason TEXT   # the thief may have renewed its certificate, or made tokens")
 			}
 		}
+	}
+}
+
+// maxImpersonated people are named for one provider; the others are counted.
+const maxImpersonated = 10
+
+// noteSessions notes for whom a provider has signed with one of some keys, as far as the cluster still has the sessions.
+func (in *incident) noteSessions(ctx context.Context, keys map[string]bool) {
+	people := map[string][]string{} // by provider
+	next := func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }
+	for page := range client.Pages(ctx, in.client.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, next) {
+		for _, t := range page.GetItems() {
+			if provider, _, _ := strings.Cut(t.GetName(), "/"); keys[t.GetProviderKeySha256()] {
+				people[provider] = append(people[provider], t.GetName())
+			}
+		}
+	}
+	for _, provider := range slices.Sorted(maps.Keys(people)) {
+		names := slices.Compact(slices.Sorted(slices.Values(people[provider])))
+		if more := len(names) - maxImpersonated; more > 0 {
+			names = append(names[:maxImpersonated], fmt.Sprintf("and %d more", more))
+		}
+		if in.key.GetPublicOnly() {
+			in.yours("shut out", "conclave provider remove "+provider+"   # until it has withdrawn this key")
+		} else {
+			in.yours("admit", "have the provider "+provider+" sign with a new key: once the theft is recorded, this one logs nobody in")
+		}
+		in.yours("review", "conclave log list --actor NAME   # grants and second factors stay that a thief made as "+strings.Join(names, ", "))
 	}
 }
 
@@ -282,9 +334,20 @@ func (in *incident) has(states ...string) bool {
 	return slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return slices.Contains(states, v.GetState()) })
 }
 
+// stepWait is how long a step that is committed waits for a lost node before the next one begins: a little more than a serving lease takes to run out.
+const stepWait = 5 * time.Second
+
 func (in *incident) change(ctx context.Context, req *vaultpb.ChangeKeyRequest) func() (*vaultpb.KeyReply, error) {
-	req.Name = in.key.GetName()
-	return func() (*vaultpb.KeyReply, error) { return in.client.ChangeKey(ctx, req) }
+	return func() (*vaultpb.KeyReply, error) {
+		req.Name, req.RequestId = in.key.GetName(), warrant.NewRequestID(time.Now())
+		brief, cancel := context.WithTimeout(ctx, stepWait)
+		defer cancel()
+		reply, err := in.client.ChangeKey(brief, req)
+		if k := kind.Of(err); ctx.Err() == nil && (k == kind.Deadline || k == kind.Unavailable) { // it may not be committed yet
+			return in.client.ChangeKey(ctx, req)
+		}
+		return reply, err
+	}
 }
 
 // step does one thing if it is needed and there is a reason, and notes how it stands.

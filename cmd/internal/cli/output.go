@@ -118,7 +118,7 @@ func inForce(v any) any {
 		if says != nil {
 			return says
 		}
-		return phrase{"waiting for", b.get("waited_for")}
+		return phrase{"not yet:", "waiting for nodes that do not answer"}
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -74,14 +73,8 @@ func (p *Provider) Rotate() {
 	p.store.key.Store(&key{rand.Text(), private})
 }
 
-// PublicKey is that of its signing key (DER SubjectPublicKeyInfo).
-func (p *Provider) PublicKey() []byte {
-	der, err := x509.MarshalPKIXPublicKey(&p.store.key.Load().private.PublicKey)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	return der
-}
+// SigningKey is the present one.
+func (p *Provider) SigningKey() *rsa.PrivateKey { return p.store.key.Load().private }
 
 // Token is one for a program, as Kubernetes gives it to a pod: good for an hour, with these claims beside the usual ones or in their place.
 func (p *Provider) Token(claims map[string]any) string {
