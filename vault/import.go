@@ -92,6 +92,9 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	if k, taken := ks.plane.State().Key(q.Name); taken && q.Algorithm != "" && !k.TakesImports() {
 		return ImportKey{}, &control.Refused{Code: fsm.CodeExists, Message: fmt.Sprintf("key %s exists or existed: names are never reused", q.Name)}
 	}
+	if s := ks.plane.State(); ks.imports.full(q.Caller.ID) != nil { // a thief who is shut out keeps no places
+		ks.imports.drop(func(h *heldImport) bool { return !h.used && policy.Identify(s, h.owner) != nil })
+	}
 	if err := ks.imports.full(q.Caller.ID); err != nil {
 		return ImportKey{}, err
 	}
@@ -104,7 +107,7 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: q.Form, PublicKey: key.PublicKey(),
 			ExpiresAt: ks.plane.Now().Add(importKeyLife).UTC(), Index: ks.plane.Applied(),
 		},
-		owner: q.Caller.ID, key: key, deadline: time.Now().Add(importKeyLife),
+		owner: q.Caller, key: key, deadline: time.Now().Add(importKeyLife),
 	}
 	if err = ctx.Err(); err == nil { // else nobody waits for it, and it would have a place for an hour
 		err = ks.imports.put(h)
@@ -288,6 +291,7 @@ const (
 	// maxImportKeys bounds those that wait for their material in one token: each costs memory there and seconds of a processor.
 	maxImportKeys = 16
 	// spareImportKeys more may wait, each of an identity that has no other here: else one who may import could keep everybody from it, hour after hour.
+	// Each administrator has one beyond that, because he may have to import a stolen key in order to report it.
 	spareImportKeys = 48
 	// maxOutcomes bounds the used ones that are remembered, some 5 KiB each; the oldest is forgotten first.
 	maxOutcomes = 1000
@@ -315,7 +319,7 @@ type importKeys struct {
 // the same request.
 type heldImport struct {
 	ImportKey
-	owner    fsm.Actor
+	owner    policy.Principal
 	key      hsm.ImportKey
 	deadline time.Time // by the monotonic clock: the wall clock may be set back
 	used     bool      // with importKeys.mu: it waits no more
@@ -338,10 +342,10 @@ func (k *importKeys) roomLocked(owner fsm.Actor) error {
 	for _, h := range k.held {
 		if !h.used {
 			waiting++
-			has = has || h.owner == owner
+			has = has || h.owner.ID == owner
 		}
 	}
-	if has && waiting >= maxImportKeys || waiting >= maxImportKeys+spareImportKeys {
+	if has && waiting >= maxImportKeys || waiting >= maxImportKeys+spareImportKeys && owner.Role() != fsm.RoleAdministrator {
 		return fmt.Errorf("%w: this node has %d unused ones, which is the limit; use them, or wait until they expire (%s after they were made)",
 			control.ErrImportKeys, waiting, importKeyLife)
 	}
@@ -370,7 +374,7 @@ func (k *importKeys) spend(h *heldImport) {
 func (k *importKeys) put(h *heldImport) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err := k.roomLocked(h.owner); err != nil {
+	if err := k.roomLocked(h.owner.ID); err != nil {
 		return err
 	}
 	if k.held == nil {
@@ -386,7 +390,7 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	defer k.mu.Unlock()
 	h, found := k.held[q.ImportKey]
 	switch {
-	case !found || !now.Before(h.deadline) || h.owner != q.Caller.ID:
+	case !found || !now.Before(h.deadline) || h.owner.ID != q.Caller.ID:
 		return nil, fmt.Errorf("%w: you have no import key %.100q on this node. An import key works once, expires after %s, and is lost when the node is sealed or restarted; make a new one with: conclave key import-key create",
 			guard.ErrNotFound, q.ImportKey, importKeyLife)
 	case h.Algorithm != "" && (h.Name != q.Name || h.Algorithm != q.Algorithm):
@@ -400,7 +404,7 @@ func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey,
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, h := range k.held {
-		if h.Algorithm == "" && h.owner == owner && !h.used && time.Now().Before(h.deadline) && h.ExpiresAt.After(newest.ExpiresAt) {
+		if h.Algorithm == "" && h.owner.ID == owner && !h.used && time.Now().Before(h.deadline) && h.ExpiresAt.After(newest.ExpiresAt) {
 			newest = h.ImportKey
 		}
 	}

@@ -121,6 +121,28 @@ func TestManyImports(t *testing.T) {
 	}
 }
 
+// TestWhoIsShutOutKeepsNoImportKeys: the rightful holder of his name finds room.
+func TestWhoIsShutOutKeepsNoImportKeys(t *testing.T) {
+	c := vaulttest.Start(t, "n1")
+	offer := func(who policy.Principal) error {
+		_, err := c.Node("n1").Keys.CreateImportKey(t.Context(), who, "waits", hsm.HMACSHA256, hsm.FormECDH)
+		return err
+	}
+	thief, rightful := c.Client(fsm.RoleAdministrator, "eve"), c.Client(fsm.RoleAdministrator, "eve")
+	for range 16 {
+		if err := offer(thief); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := offer(rightful); !errors.Is(err, control.ErrImportKeys) {
+		t.Fatalf("before the revocation: %v", err)
+	}
+	c.Propose(fsm.RevokeCertificates{Serial: thief.Serial, Reason: "stolen"})
+	if err := offer(rightful); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestImportRefusals: what an import key does not serve, and when it ends.
 func TestImportRefusals(t *testing.T) {
 	w := start(t)

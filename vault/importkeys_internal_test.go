@@ -26,7 +26,7 @@ func (k *countingKey) Destroy() { k.destroyed++ }
 func held(id string, deadline time.Time, owner policy.Principal) (*heldImport, *countingKey) {
 	k := &countingKey{}
 	return &heldImport{
-		ImportKey: ImportKey{ID: id, Name: "pan", Algorithm: hsm.AES256GCM}, owner: owner.ID, key: k, deadline: deadline,
+		ImportKey: ImportKey{ID: id, Name: "pan", Algorithm: hsm.AES256GCM}, owner: owner, key: k, deadline: deadline,
 	}, k
 }
 
@@ -118,5 +118,11 @@ func TestNobodyTakesAllPlacesForImportKeys(t *testing.T) {
 	}
 	if err := put("late"); !errors.Is(err, control.ErrImportKeys) {
 		t.Errorf("beyond the spare places: %v", err)
+	}
+	for n, want := range []error{nil, control.ErrImportKeys} {
+		h, _ := held(fmt.Sprint("n1/ada/", n), time.Now().Add(time.Hour), policy.Principal{ID: fsm.ActorOf("c", fsm.RoleAdministrator, "ada")})
+		if err := keys.put(h); !errors.Is(err, want) {
+			t.Errorf("number %d of an administrator: %v", n+1, err)
+		}
 	}
 }
