@@ -160,7 +160,7 @@ func (as Approvals) members(a Approval, instead *Group) (all []Member) {
 func (as Approvals) living(a Approval, instead *Group) (all []Who) {
 	valid := map[string]bool{}
 	for _, c := range as.state.certificates.Values() {
-		if c.Token == nil && c.valid(as.state.now) {
+		if c.Token == nil && c.valid(as.state.now) && !Stolen(as.state, c.Key) {
 			valid[c.origin()] = true
 		}
 	}

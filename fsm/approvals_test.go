@@ -155,6 +155,9 @@ func TestWhatDoesNotCountAsApproval(t *testing.T) {
 			b.approve(id, b.omar)
 			b.must(importing("omars", "ed25519", keyPair(string(b.omar.signed(nil).Key))))
 			b.must(theftOf("omars", 0))
+			if can := b.m.State().Approvals().Approvers(fsm.Approval{Groups: []string{"officers"}}, alice); slices.Contains(can, b.omar.who()) {
+				b.t.Errorf("%s can approve", can)
+			}
 		},
 		"who was revoked since": func(b board, id string) {
 			b.approve(id, b.omar)

@@ -66,10 +66,11 @@ func (c ChangeKey) apply(x *execution) error {
 		return err
 	}
 	c.logTaints(x, k, fit)
+	c.change(x, k, fit)
 	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
 		x.state.Barriers().widen(x.index)
+		k.endRequestsOfThief(x)
 	}
-	c.change(x, k, fit)
 	return nil
 }
 

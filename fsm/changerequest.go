@@ -330,6 +330,15 @@ func (r *ChangeRequest) end(x *execution, how, reason string) {
 	x.emit(Event{Action: "request.end", Subject: r.subject(), SubjectID: r.ID(), From: "open", To: how, Reason: reason})
 }
 
+// endRequestsOf ends what foreign clients have asked for who are shut out. A thief can be any number of them, and fill the room of all requests.
+func endRequestsOf(x *execution, shutOut func(name string) bool, why string) {
+	for _, r := range x.state.Approvals().Requests() {
+		if r.Open(x.state.now) && r.By.Role() == RoleForeign && shutOut(r.By.Name()) {
+			r.end(x, RequestOutdated, why)
+		}
+	}
+}
+
 // DecideRequest approves a request or rejects it. One rejection by anybody who could approve ends it. The requester withdraws it by rejecting it, and signs nothing.
 type DecideRequest struct {
 	ID        string            `cbor:"1,keyasint,omitempty"`

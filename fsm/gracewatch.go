@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"crypto/sha256"
 	"slices"
 	"strings"
 )
@@ -212,12 +211,7 @@ func (w *graceWatch) identities(s *State) bool {
 
 // logins reports whether the theft of a key may shut a covered identity out. Its twins decrypt as before. Nobody here knows the chain of a company's client.
 func (w *graceWatch) logins(s *State, k *Key) bool {
-	pairs := map[Fingerprint]bool{}
-	for _, v := range k.Versions {
-		if len(v.PublicKey) > 0 {
-			pairs[sha256.Sum256(v.PublicKey)] = true
-		}
-	}
+	pairs := k.pairs()
 	if len(pairs) == 0 {
 		return false
 	}

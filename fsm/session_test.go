@@ -324,3 +324,35 @@ func TestAThiefWhoIsShutOutKeepsNoPlaces(t *testing.T) {
 		}
 	}
 }
+
+// TestAThiefWhoIsShutOutKeepsNoRequests. They would take everybody's room, and the rightful holder might execute one.
+func TestAThiefWhoIsShutOutKeepsNoRequests(t *testing.T) {
+	for name, test := range map[string]struct {
+		orders   []fsm.Command
+		leeStays bool
+	}{
+		"denied":   {[]fsm.Command{fsm.DenyForeign{Authority: "sso", Identity: "kim"}}, true},
+		"removed":  {[]fsm.Command{fsm.DistrustAuthority{Name: "sso"}}, false},
+		"reported": {[]fsm.Command{importing("theirs", "ed25519", keyPair("stolen")), theftOf("theirs", 0)}, true},
+	} {
+		s := cluster(t, true)
+		s.must(provider("sso"))
+		requests := map[string]string{}
+		for who, key := range map[string]string{"kim": "stolen", "lee": "other"} {
+			open := s.opening(who, who, who)
+			open.Session.Signer = fsm.Fingerprint(digest(key))
+			c := s.login(open)
+			s.by(c, fsm.CodeOK, fsm.EnrolFactor{Sealed: []byte("sealed")})
+			s.by(c, fsm.CodeNeedsApproval, fsm.ResetFactor{Who: c.who(), Reason: "lost"})
+			all := s.m.State().Approvals().Requests()
+			requests[who] = all[len(all)-1].ID()
+		}
+		for _, order := range test.orders {
+			s.must(order)
+		}
+		as := s.m.State().Approvals()
+		if kim, lee := as.Request(requests["kim"]).Open(s.clock), as.Request(requests["lee"]).Open(s.clock); kim || lee != test.leeStays {
+			t.Errorf("%s: kim's is open: %t, lee's: %t", name, kim, lee)
+		}
+	}
+}

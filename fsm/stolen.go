@@ -107,6 +107,31 @@ func (k *Key) theftReaches(n Version) bool {
 	return !k.PublicOnly && (len(k.Versions[n-1].PublicKey) > 0 || k.knownElsewhere(n))
 }
 
+// endRequestsOfThief ends the requests of whoever has a session for which a stolen version of k has signed.
+func (k *Key) endRequestsOfThief(x *execution) {
+	if x.state.changeRequests.Len() == 0 {
+		return
+	}
+	stolen, impersonated := k.pairs(), map[string]bool{}
+	for _, c := range x.state.certificates.Values() {
+		if signer := c.Session().Signer; stolen[signer] && Stolen(x.state, signer) {
+			impersonated[c.Name] = true
+		}
+	}
+	endRequestsOf(x, func(who string) bool { return impersonated[who] }, "the provider's key that signed for the requester is compromised")
+}
+
+// pairs are the fingerprints of a key's public halves.
+func (k *Key) pairs() map[Fingerprint]bool {
+	all := map[Fingerprint]bool{}
+	for _, v := range k.Versions {
+		if len(v.PublicKey) > 0 {
+			all[sha256.Sum256(v.PublicKey)] = true
+		}
+	}
+	return all
+}
+
 // restsOn reports whether a credential rests on a key that matches: its own, the one that it is bound to, or the provider's.
 func (c *Certificate) restsOn(match func(Fingerprint) bool) bool {
 	return match(c.Key) || c.Token != nil && (match(c.Token.Terms.ClientKey) || match(c.Token.Session.Signer))
