@@ -378,7 +378,7 @@ func TestAKeyHasOneFingerprint(t *testing.T) {
 	}
 	public, err := x509.ParsePKIXPublicKey(padded)
 	if err != nil {
-		return // then no certificate has it
+		t.Fatalf("the parser refuses bytes after the key now, so Fingerprint need not encode it anew: %v", err)
 	}
 	if pki.Fingerprint(&x509.Certificate{RawSubjectPublicKeyInfo: padded, PublicKey: public}) != sha256.Sum256(key) {
 		t.Error("two bytes after the key make it another")
