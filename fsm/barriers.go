@@ -127,7 +127,7 @@ func (k *Key) openBarrier(x *execution) error {
 		return err
 	}
 	x.restrict(keySubject(k.Name))
-	if before, pending := x.state.barriers.Get(k.Barrier.Index); pending && before.Wide { // the key shows its latest barrier only
+	if before, pending := x.state.barriers.Get(k.Barrier.Index); pending && before.Wide { // a key shows only its latest barrier, which must not end before the wide one
 		x.state.Barriers().widen(x.index)
 	}
 	k.Barrier = Barrier{State: BarrierPending, Index: x.index}

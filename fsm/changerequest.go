@@ -330,7 +330,7 @@ func (r *ChangeRequest) end(x *execution, how, reason string) {
 	x.emit(Event{Action: "request.end", Subject: r.subject(), SubjectID: r.ID(), From: "open", To: how, Reason: reason})
 }
 
-// endRequestsOf ends what foreign clients have asked for who are shut out. A thief can be any number of them, and fill the room of all requests.
+// endRequestsOf ends the open requests of foreign clients that are shut out. A thief can pose as any number of them, and so take the places of all requests.
 func endRequestsOf(x *execution, shutOut func(name string) bool, why string) {
 	for _, r := range x.state.Approvals().Requests() {
 		if r.Open(x.state.now) && r.By.Role() == RoleForeign && shutOut(r.By.Name()) {

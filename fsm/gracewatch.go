@@ -86,7 +86,7 @@ func (w *graceWatch) finish(x *execution) {
 		return
 	}
 	held := heldBarrier{PendingBarrier: b, Node: w.stopped(x)}
-	if name, isKey := cutKey(b.Subject); isKey { // such an entry changes that key, and by a theft who logs in
+	if name, isKey := cutKey(b.Subject); isKey { // such an entry changes that key; the report of a theft may also end logins
 		if k := w.before.KeyRecord(name); !w.hasKey(k) && !(b.Wide && w.logins(s, k)) {
 			return
 		}

@@ -52,7 +52,7 @@ func (k *Key) aliasesAfterRewrap(s *State, v KeyVersion) [][]byte {
 	return append(slices.Clip(v.Aliases), materialHash(nil, v.Blob))
 }
 
-// twinOf reports whether a version is not compromised or destroyed, and one of its hashes is reported.
+// twinOf reports whether one of a version's hashes is reported, although the version itself is neither compromised nor destroyed.
 func (v *KeyVersion) twinOf(reported func(hash []byte) bool) bool {
 	return v.underlying() <= StateDeactivated && (reported(materialHash(v.PublicKey, v.Blob)) || slices.ContainsFunc(v.Aliases, reported))
 }

@@ -153,7 +153,7 @@ type WrappedKey struct {
 	Binding Binding
 	Blob    []byte
 	MAC     []byte // 32 bytes
-	// Alias, of an imported secret, is the SHA-256 of the blob that it would have with the other Binding.Exportable. By it a theft is recognised in both forms.
+	// Alias, of an imported secret, is the SHA-256 of the blob that it would have with the other Binding.Exportable. So a stolen secret is recognised in both forms.
 	Alias []byte
 }
 

@@ -146,10 +146,13 @@ func (k *importKey) take(b hsm.Binding, wrapped []byte) (hsm.WrappedKey, error) 
 	}
 	b.Exportable = !b.Exportable
 	other, err := k.session.wrapKey(b, material)
-	defer clear(other.Blob) // in that form it might leave
+	if err != nil {
+		return hsm.WrappedKey{}, err
+	}
+	defer clear(other.Blob) // wrapped under the key for exports, a secret could leave that must not
 	alias := sha256.Sum256(other.Blob)
 	w.Alias = alias[:]
-	return w, err
+	return w, nil
 }
 
 // CheckImport reports what is wrong with material for an import, as Import would. It needs no token.

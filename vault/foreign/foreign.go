@@ -136,8 +136,8 @@ func verify(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (p
 	return paths, nil
 }
 
-// sound picks the first path without a stolen key. An authority may be certified by two others, of which one is stolen.
-func sound(s *fsm.State, paths []Path) (_ Path, err error) {
+// firstUnstolen picks the first path without a stolen key. An authority may be certified by two others, of which one is stolen.
+func firstUnstolen(s *fsm.State, paths []Path) (_ Path, err error) {
 	for _, path := range paths {
 		if err = policy.Unstolen(s, policy.Principal{Above: path.Above}); err == nil {
 			return path, nil
@@ -179,7 +179,7 @@ func Identify(s *fsm.State, chain []*x509.Certificate, now time.Time) (policy.Pr
 			told = fmt.Errorf("%w: %w", policy.ErrUnauthenticated, err)
 			continue
 		}
-		path, err := sound(s, paths)
+		path, err := firstUnstolen(s, paths)
 		switch {
 		case err != nil:
 			told = err

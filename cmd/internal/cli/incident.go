@@ -201,7 +201,7 @@ func (in *incident) noteBelievers(ctx context.Context) {
 	}
 }
 
-// fingerprints are those of the versions of which somebody may have a file, in hex.
+// fingerprints returns those of the imported and the exported versions, in hex.
 func (in *incident) fingerprints(ctx context.Context) map[string]bool {
 	keys := map[string]bool{}
 	for _, v := range in.key.GetVersions() {
@@ -216,7 +216,7 @@ func (in *incident) fingerprints(ctx context.Context) map[string]bool {
 	return keys
 }
 
-// noteHolders notes the clients of this cluster that have one of some keys. Without the right to look there is none.
+// noteHolders notes the clients of this cluster whose certificates are for one of the keys. It notes none if they cannot be listed.
 func (in *incident) noteHolders(ctx context.Context, keys map[string]bool) {
 	noted := map[string]bool{}
 	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
@@ -233,7 +233,7 @@ func (in *incident) noteHolders(ctx context.Context, keys map[string]bool) {
 // maxImpersonated people are named for one provider; the others are counted.
 const maxImpersonated = 10
 
-// noteSessions notes for whom a provider has signed with one of some keys, as far as the cluster still has the sessions.
+// noteSessions notes the people whose logins a provider signed with one of the keys. It sees only the sessions that the cluster still has.
 func (in *incident) noteSessions(ctx context.Context, keys map[string]bool) {
 	people := map[string][]string{} // by provider
 	next := func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }
@@ -401,7 +401,7 @@ func (in *incident) survey(ctx context.Context, back trial) object {
 	}
 	uses, err := back.uses(ctx, in.env, in.client, &vaultpb.ReplayUsesRequest{Key: name})
 	part("uses", "who used it since "+cmp.Or(back.since, lastDays+" ago"), usedTable, uses, err)
-	if len(uses.GetUnanswered()) > 0 { // the record is kept, and the warnings are not
+	if len(uses.GetUnanswered()) > 0 { // people keep the record, but not the warnings
 		record = record.with("uses_missing", message(uses.ProtoReflect()).get("unanswered"))
 	}
 	action := cmp.Or(map[hsm.Family]string{hsm.FamilySign: "sign", hsm.FamilyMAC: "mac", hsm.FamilyAgree: "derive", hsm.FamilyDecapsulate: "decapsulate"}[hsm.Algorithm(in.key.GetAlgorithm()).Family()], "decrypt")
