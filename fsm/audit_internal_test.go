@@ -15,6 +15,9 @@ var barrierless = []Action{"key.create", "key.import", "key.import-public", "key
 // Every test of this package finds out what a new command has forgotten.
 func init() {
 	audit = func(x *execution) {
+		if what := aboveLevel(x.state); what != "" {
+			panic(fmt.Sprintf("%s set %s at feature level %d: an older build could not read the snapshot", x.deed.Action, what, x.state.FeatureLevel()))
+		}
 		if len(x.events) == 0 {
 			return // it changed nothing
 		}

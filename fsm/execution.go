@@ -68,6 +68,9 @@ func (x *execution) admissible() error {
 	if !first && !x.state.Initialised() {
 		return refuse(CodeUninitialised, "the cluster is not initialised: run conclave init on one node")
 	}
+	if err := x.admissibleLevel(); err != nil {
+		return err
+	}
 	if x.entry.Actor == "" {
 		return invalid("an entry names the identity on whose behalf it was proposed")
 	}

@@ -148,6 +148,9 @@ func (c ChangeGrants) check(x *execution) error {
 
 func (g Grant) check(x *execution) error {
 	normal, err := g.Normal()
+	if err == nil {
+		err = x.state.admitsActions(normal.Actions)
+	}
 	switch {
 	case err != nil:
 		return err

@@ -2,17 +2,13 @@ package fsm
 
 import "fmt"
 
-// FeatureLevel is the newest that this release understands, and what a new cluster begins with. A release speaks the level that the log says and
-// understands one more; so a cluster is upgraded node by node at one level, and then raised by an entry, from which on every node speaks
-// the next one. What a level brings (a command, a field, a rule that decides what is refused) asks State.FeatureLevel. There is one so far:
-// nothing was released yet.
+// FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by
+// node at the level that its log says, and is then raised by an entry. Level 1 is released and frozen; level 2 is open. See levelneeds.go
+// for how a command, a field or a rule is put behind a level.
 const (
-	FeatureLevel = 1
+	FeatureLevel = 2
 	oldestLevel  = 1
 )
-
-// newestLevel is FeatureLevel, but in the test of a raise.
-var newestLevel uint32 = FeatureLevel
 
 // FeatureLevel is the one in force: what is proposed, written and computed is of this level.
 func (s *State) FeatureLevel() uint32 { return s.cluster.FeatureLevel }
@@ -46,8 +42,8 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 			return refuse(CodeUnsupported, "node %s is not known to understand feature level %d: upgrade it, or remove it, and try again", n.ID, c.Level)
 		}
 	}
-	if c.Level > newestLevel {
-		return x.halt("it raises the feature level to %d, and this release understands %d: upgrade this node", c.Level, newestLevel)
+	if c.Level > FeatureLevel {
+		return x.halt("it raises the feature level to %d, and this release understands %d: upgrade this node", c.Level, FeatureLevel)
 	}
 	x.state.cluster.FeatureLevel = c.Level
 	x.emit(Event{

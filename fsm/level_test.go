@@ -35,9 +35,25 @@ func TestTheLevelRisesByOneWhenEveryNodeUnderstands(t *testing.T) {
 	}
 }
 
+func TestALevelThatEveryNodeUnderstandsIsRaisedOnce(t *testing.T) {
+	s := cluster(t, true)
+	raise := fsm.RaiseFeatureLevel{Level: 2, Nodes: s.levels(2)}
+	r, events := s.apply(raise)
+	if r.Code != fsm.CodeOK || len(events) != 1 || restored(t, snapshot(t, s.m.State())).State().FeatureLevel() != 2 {
+		t.Fatalf("%+v, %d events, level %d", r, len(events), s.m.State().FeatureLevel())
+	}
+	if e := events[0]; e.Action != "cluster.level" || e.From != "level 1" || e.To != "level 2" {
+		t.Errorf("%+v", e)
+	}
+	if r, _ := s.apply(raise); r.Code != fsm.CodeConflict {
+		t.Errorf("a second raise: %+v", r)
+	}
+}
+
 // TestALevelTooHighStopsTheNode: the others go on with what this release does not know. Nothing is applied of the entry.
 func TestALevelTooHighStopsTheNode(t *testing.T) {
 	s := cluster(t, true)
+	s.must(fsm.RaiseFeatureLevel{Level: 2, Nodes: s.levels(2)})
 	before := s.m.State().Digest()
 	tooHigh := uint32(fsm.FeatureLevel + 1)
 	raise := encode(t, fsm.Entry{Command: fsm.RaiseFeatureLevel{Level: tooHigh, Nodes: s.levels(tooHigh)}, Actor: alice, RequestID: s.requestID()}.Stamped(s.clock))

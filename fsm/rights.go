@@ -61,6 +61,8 @@ const (
 	Mends
 	// Recorded: it reads logs, certificates or shares, and the usage log of the node that was called says who did.
 	Recorded
+	// Level2: the action is new in feature level 2. See State.Admits.
+	Level2
 )
 
 // usage says what a use of a key is by NIST SP 800-57 Part 1 Rev. 5 §7: the rules for states differ. See Permit.

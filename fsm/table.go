@@ -2,12 +2,14 @@ package fsm
 
 import (
 	"cmp"
+	"reflect"
 )
 
 // kind is one kind of object that the state keeps. Being listed in kinds is all it takes to be copied with the state, written to
 // snapshots and read back, and covered by the digest.
 type kind struct {
 	number byte // before each record of a snapshot; never reused
+	row    reflect.Type
 	init   func(*State)
 	copy   func(from, to *State)
 	scan   func(s *State, yield func(row any) bool) // in an order that is the same on every node
@@ -25,6 +27,7 @@ const (
 func table[K cmp.Ordered, V any](number byte, field func(*State) *sorted[K, *V], id func(*V) K, check func(*restoration, *V) error) kind {
 	return kind{
 		number: number,
+		row:    reflect.TypeFor[V](),
 		init:   func(s *State) { *field(s) = newSorted[K, *V]() },
 		copy:   func(from, to *State) { *field(to) = (*field(from)).copy() },
 		scan: func(s *State, yield func(any) bool) {
@@ -43,6 +46,7 @@ func table[K cmp.Ordered, V any](number byte, field func(*State) *sorted[K, *V],
 func list[V any](number byte, field func(*State) *[]V, check func(*restoration, *V) error) kind {
 	return kind{
 		number: number,
+		row:    reflect.TypeFor[V](),
 		init:   func(*State) {},
 		copy:   func(from, to *State) { *field(to) = *field(from) },
 		scan: func(s *State, yield func(any) bool) {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -45,6 +46,7 @@ func unearthed(record string) *Key {
 
 var tombstoneTable = kind{
 	number: tombstoneKind,
+	row:    reflect.TypeFor[Key](),
 	init:   func(s *State) { s.tombstones = tombstones{newSorted[KeyName, string](), new(lazySum)} },
 	copy:   func(from, to *State) { to.tombstones = from.tombstones.copy() },
 	scan: func(s *State, yield func(any) bool) {

@@ -114,7 +114,7 @@ func (t *Clock) confirmClock(ctx context.Context, said fsm.ConfirmClock, entry [
 	case off.Abs() > maxLeap:
 		return fsm.Result{}, fmt.Errorf("%w: the nodes' clocks say %s, and that of the administrator's machine %s; set those that are wrong", ErrClock, fsm.TimeOf(now), said.Time)
 	}
-	r, err := t.plane.proposeEncoded(ctx, entry, fsm.TimeOf(now))
+	r, err := t.plane.proposeEncoded(ctx, said, entry, fsm.TimeOf(now))
 	if err == nil {
 		t.compareClock(ctx, always) // with the time that is kept now
 	}

@@ -38,7 +38,7 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 	if said, ok := e.Command.(fsm.ConfirmClock); ok {
 		return p.Clock.confirmClock(ctx, said, asked.Entry)
 	}
-	r, err := p.proposeEncoded(ctx, asked.Entry, p.Clock.Stamp(ctx))
+	r, err := p.proposeEncoded(ctx, e.Command, asked.Entry, p.Clock.Stamp(ctx))
 	return p.inForce(ctx, r, err)
 }
 
@@ -102,11 +102,15 @@ func (p *Plane) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) 
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	return p.proposeEncoded(ctx, data, p.Clock.Stamp(ctx))
+	return p.proposeEncoded(ctx, c, data, p.Clock.Stamp(ctx))
 }
 
-// proposeEncoded stamps an entry and returns what the state machine made of it.
-func (p *Plane) proposeEncoded(ctx context.Context, entry []byte, at fsm.Time) (fsm.Result, error) {
+// proposeEncoded stamps an entry and returns what the state machine made of it. Every entry reaches the log through it, so this is
+// where a command above the cluster's feature level is kept out: it would stop the nodes of an older release.
+func (p *Plane) proposeEncoded(ctx context.Context, c fsm.Command, entry []byte, at fsm.Time) (fsm.Result, error) {
+	if r := p.State().Admits(c); r.Code != fsm.CodeOK {
+		return r, nil
+	}
 	fsm.Stamp(entry, at)
 	response, err := p.Proposer.Propose(ctx, entry)
 	if err != nil {

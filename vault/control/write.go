@@ -76,6 +76,9 @@ func (p *Plane) actor() fsm.Actor {
 func (p *Plane) submit(ctx context.Context, caller *policy.Principal, e fsm.Entry) (fsm.Result, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+	if err := p.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Admits(e.Command) }); err != nil {
+		return fsm.Result{}, err // before it is forwarded: a leader of an older release could not say what is wrong with it
+	}
 	data, err := fsm.EncodeEntry(e)
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -92,6 +95,19 @@ func (p *Plane) submit(ctx context.Context, caller *policy.Principal, e fsm.Entr
 		return result, err
 	}
 	return result, p.waitApplied(ctx, result.Index)
+}
+
+// AtLevel returns the refusal of a check of the feature level, such as fsm.State.Admits or fsm.State.Requires. The level only rises, so
+// this node's own state is enough for a yes. Before a no, the node catches up, because the level may just have been raised.
+func (p *Plane) AtLevel(ctx context.Context, check func(*fsm.State) fsm.Result) error {
+	if check(p.State()).Code == fsm.CodeOK {
+		return nil
+	}
+	s, err := p.Current(ctx)
+	if err != nil {
+		return err
+	}
+	return Refusal(check(s))
 }
 
 // bounded keeps a margin of the caller's deadline for the answer.

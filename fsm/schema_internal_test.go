@@ -1,0 +1,131 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// released has the checksums of the files that describe each released feature level. The files never change. To release a level, add its
+// row, and create its two files from the differences that the tests print.
+var released = map[uint32]struct{ schema, actions string }{
+	1: {
+		schema:  "4978365b7c2ab858386cfc185adc47c9585a64025fc84307daec63e41d1b2b6b",
+		actions: "7cf0613149e2d60940acebe75ff4e91a404d07c833ea8e9a9756557c13bbf5a0",
+	},
+}
+
+// frozen returns the lines of such a file.
+func frozen(t *testing.T, file, sum string) []string {
+	t.Helper()
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprintf("%x", sha256.Sum256(data)); got != sum {
+		t.Errorf("%s describes a released level and must not change: its SHA-256 is %s, not %s", file, got, sum)
+	}
+	return slices.Collect(strings.Lines(string(data)))
+}
+
+// schema has a line for each struct that is stored at a level: the number, name and type of each field of that level.
+type schema struct {
+	t     *testing.T
+	level uint32
+	lines map[reflect.Type]string
+}
+
+func (s schema) add(typ reflect.Type) {
+	if typ == reflect.TypeFor[WithdrawIssued]() { // another name for the same struct
+		typ = reflect.TypeOf(RevokeIssued(WithdrawIssued{}))
+	}
+	switch typ.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		s.add(typ.Elem())
+	case reflect.Struct:
+		var fields []string
+		for f := range typ.Fields() {
+			if fieldLevel(f) > s.level {
+				s.checkLater(typ, f)
+				continue
+			}
+			number, _, _ := strings.Cut(f.Tag.Get("cbor"), ",")
+			field := number + " " + f.Name
+			if !f.Anonymous {
+				field += " " + strings.NewReplacer("fsm.", "", "uint8", "byte").Replace(f.Type.String())
+			} else if f.Type.PkgPath() != typ.PkgPath() {
+				field = number + " " + f.Type.String()
+			}
+			fields = append(fields, field)
+			s.add(f.Type)
+		}
+		if len(fields) > 0 {
+			s.lines[typ] = typ.Name() + ": " + strings.Join(fields, ", ") + "\n"
+		}
+	}
+}
+
+// checkLater checks that a field of a later level is left out of the encoding exactly when needOfValue takes it for unset.
+func (s schema) checkLater(of reflect.Type, f reflect.StructField) {
+	option := ",omitempty"
+	if kind := f.Type.Kind(); kind == reflect.Struct || kind == reflect.Array {
+		option = ",omitzero"
+	}
+	if !strings.HasSuffix(f.Tag.Get("cbor"), option) {
+		s.t.Errorf("the cbor tag of %s.%s must end in %s, or an older build meets the field", of.Name(), f.Name, option)
+	}
+	if fieldLevel(f) > FeatureLevel {
+		s.t.Errorf("%s.%s declares level %d, and the newest is %d", of.Name(), f.Name, fieldLevel(f), FeatureLevel)
+	}
+}
+
+// An older build stops at an entry, and refuses a snapshot, with a field that it does not know.
+func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
+	for level, sums := range released {
+		s := schema{t, level, map[reflect.Type]string{}}
+		for d := range Deeds() {
+			if d.Writes() && d.Level() <= level {
+				s.add(reflect.TypeOf(d.command))
+			}
+		}
+		for _, k := range kinds {
+			s.add(k.row)
+		}
+		// The last two are not stored, but nodes send them to each other.
+		for _, root := range []reflect.Type{
+			reflect.TypeFor[header](), reflect.TypeFor[envelope](), reflect.TypeFor[View](), reflect.TypeFor[Calendar](),
+		} {
+			s.add(root)
+		}
+		file := fmt.Sprintf("testdata/level-%d.schema", level)
+		if diff := cmp.Diff(frozen(t, file, sums.schema), slices.Sorted(maps.Values(s.lines))); diff != "" {
+			t.Errorf("the stored fields differ from %s (-released +now):\n%s\nA released field keeps its number, name and type. "+
+				"A new field needs the tag level:\"%d\", and a new command the trait Level%[3]d.", file, diff, level+1)
+		}
+	}
+}
+
+// What a row says decides results and events, and an older build refuses a grant that names an action which it does not know.
+func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
+	for level, sums := range released {
+		var lines []string
+		for d := range Deeds() {
+			if d.Level() <= level {
+				lines = append(lines, fmt.Sprintf("%s: who=%d traits=%#04x approval=%q use=%d number=%d command=%T\n",
+					d.Action, d.Who, uint16(d.Traits), d.Approval, d.use, d.number, d.command))
+			}
+		}
+		slices.Sort(lines)
+		file := fmt.Sprintf("testdata/level-%d.actions", level)
+		if diff := cmp.Diff(frozen(t, file, sums.actions), lines); diff != "" {
+			t.Errorf("the table of actions differs from %s (-released +now):\n%s\nA new row needs the trait Level%d.", file, diff, level+1)
+		}
+	}
+}
