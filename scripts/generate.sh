@@ -5,10 +5,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# The annotations that say by which path a method is called are defined in files of Google's; an old release of grpc-gateway carries them.
-definitions=$(go mod download -json github.com/grpc-ecosystem/grpc-gateway@v1.16.0 | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
-mkdir -p .cache/googleapis/google/api
-cp -f "$definitions"/third_party/googleapis/google/api/{annotations,http}.proto .cache/googleapis/google/api/
+. scripts/test/googleapis.sh
+copy_googleapis .
 
 go tool -modfile=scripts/tools/buf/go.mod buf generate --path transport
 
