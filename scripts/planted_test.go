@@ -2,10 +2,13 @@ package scripts_test
 
 import (
 	"bytes"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -34,8 +37,37 @@ func TestPlantedFaultsAreWhereTheyWere(t *testing.T) {
 
 // TestRequestIDsComeFromOnePlace: uuid.NewV7 never goes back, so after a clock that was ahead the cluster would refuse its ids for as long.
 func TestRequestIDsComeFromOnePlace(t *testing.T) {
-	out, err := exec.Command("git", "-C", "..", "grep", "-l", `uuid\.NewV7(`, "--", "*.go", ":!*_test.go").Output()
-	if err != nil || string(out) != "vault/keys.go\n" { // ids of keys, whose time nobody checks
-		t.Errorf("use warrant.NewRequestID in:\n%s%v", out, err)
+	var callers []string
+	for name, source := range goFiles(t, ".") {
+		if !strings.HasSuffix(name, "_test.go") && strings.Contains(source, "uuid.NewV7(") {
+			callers = append(callers, name)
+		}
 	}
+	if !slices.Equal(callers, []string{"vault/keys.go"}) { // ids of keys, whose time nobody checks
+		t.Errorf("use warrant.NewRequestID in %q", callers)
+	}
+}
+
+// goFiles returns the Go files below a directory of the checkout, by their paths in the checkout. It leaves out hidden directories.
+func goFiles(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	checkout, files := os.DirFS(".."), map[string]string{}
+	err := fs.WalkDir(checkout, dir, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() && name != "." && strings.HasPrefix(entry.Name(), ".") {
+			return fs.SkipDir
+		}
+		if strings.HasSuffix(name, ".go") {
+			source, err := fs.ReadFile(checkout, name)
+			files[name] = string(source)
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
 }
