@@ -1,0 +1,85 @@
+# The foreign products that are tested against a real cluster. Each row is a part of scripts/test.sh:
+#
+#   product NAME DESCRIPTION FIELD=VALUE…
+#
+#   package     the directory of its Go tests
+#   tests       the names of its tests, where products share a package; by default, all of the package
+#   covers      the code of its protocol: beginnings of paths. A change of that code selects the part.
+#   pages       the manual pages whose examples it runs
+#   tools       the programs in interop/tools that it builds
+#   install     Debian packages to install, as debian.sh describes them
+#   unpack      Debian packages of servers, which are only unpacked
+#   containers  those of its tests that need root and a Docker engine
+#   only=all    for a product too heavy for CI: only `./scripts/test.sh all` or its own name runs it
+#
+# A change of its package, pages or tools selects the part too. scripts/parts_test.go checks that each test in interop has one row.
+
+products=()
+declare -A row
+
+product() {
+  local field
+  products+=("$1")
+  what[$1]=$2
+  for field in "${@:3}"; do
+    [[ $field =~ ^(package|tests|covers|pages|tools|install|unpack|containers|only)= ]] ||
+      { echo "product $1 has an unknown field: $field" >&2; exit 2; }
+    row[$1.${field%%=*}]=${field#*=}
+  done
+}
+
+# What several rows share.
+issuer='vault/issuer/ fsm/issue transport/issuers.go cmd/internal/cli/ca'
+transit='transport/transit/'
+p11='transport/p11/ cmd/internal/cli/p11'
+p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
+signers='default-jdk-headless:jarsigner osslsigncode'
+sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libnss_wrapper.so'
+chromium='chromium libnss3-tools:certutil fonts-dejavu-core:/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf'
+
+product rig "the cluster and the shell that the tests in interop use" \
+  package=interop/rig covers="cmd/internal/dev/"
+product prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" \
+  package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
+  covers="transport/metrics/ transport/traces/ transport/observe transport/health cmd/internal/node/metrics scripts/package/monitoring/"
+product rsyslog "rsyslog receives every record, although it is killed" \
+  package=cmd/e2e tests="TestSyslog" pages="syslog" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
+  covers="vault/feed/ vault/usage/ cmd/internal/node/feeds"
+product rclone "rclone keeps an archive of the logs" \
+  package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
+  covers="vault/archive/ vault/segment/ vault/usage/ cmd/internal/node/archive cmd/internal/cli/log cmd/internal/cli/usage"
+product certbot "certbot gets certificates from conclave-acme" \
+  package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
+product cert-manager "cert-manager's own code issues certificates through Vault's PKI API" \
+  package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/oidc/"
+product browser "the driver of Chromium finds the faults that are planted in pages" \
+  package=interop/browser install="$chromium"
+product console "the console works in Chromium" \
+  package=interop/console pages="console" install="$chromium jq" \
+  covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/cli/console interop/browser/"
+product nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" \
+  package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
+  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/cli/renew"
+product jwt "go-oidc verifies the tokens that a cluster issues" \
+  package=interop/issuers tests="TestThePageOnJWTs" pages="jwt" covers="$issuer transport/publish/"
+product ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
+  package=interop/issuers tests="TestThePageOnSSHCertificates" pages="ssh-certificates" \
+  install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
+product kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
+  package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
+  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/cli/kms Dockerfile scripts/image.sh"
+product helm "Helm installs the chart, and its pods form a cluster" \
+  package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
+  pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/node/pod Dockerfile scripts/image.sh"
+product pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
+  package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers" \
+  pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"
+product cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
+  package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-jar sign-windows sign-deb" tools="cosign" \
+  install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
+  covers="$p11 $transit cmd/internal/pgp/ cmd/internal/cli/pgp cmd/internal/cli/request"
+product sops "SOPS keeps secrets in a git repository" \
+  package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
+product vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
+  package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
+  pages="vault-api move-from-vault" install="jq" covers="$transit vault/oidc/"
