@@ -35,6 +35,8 @@ var allowed = map[string]map[string]string{
 	"hsm/hsmtest":         {"hsm": "tests the port", "hsm/keyuse": "tests the key-use port", "hsm/keywrap": "checks blobs by another path"},
 	"fsm":                 {"fsm/warrant": "a leaf: what issuers of certificates sign"},
 	"fsm/warrant":         {},
+	"fsm/release":         {},
+	"cluster/rejoin":      {},
 	"cluster":             {"cluster/lease": "serving leases", "cluster/store": "log store under raft", "cluster/refusal": "lines about refused connections", "cluster/lobby": "who may wait without having proved anything", "cluster/space": "the reserve for a full disk"},
 	"cluster/lease":       {},
 	"cluster/refusal":     {},
@@ -177,6 +179,18 @@ func packages(t *testing.T) []listed {
 	}
 }
 
+// shared lists the leaves that hold the wording of messages. Every package may import them, unless its layer imports no other layer.
+var shared = map[string]string{
+	"fsm/release":    "one explanation for data of a newer release",
+	"cluster/rejoin": "one piece of advice for a node that cannot continue with its data directory",
+}
+
+// mayShare reports whether pkg may import the package to as a shared leaf.
+func mayShare(pkg, to string) bool {
+	layer, _, _ := strings.Cut(pkg, "/")
+	return shared[to] != "" && (layer == "vault" || layer == "transport" || strings.HasPrefix(to, layer+"/"))
+}
+
 // rule finds the line that governs a package: its own, else that of the nearest folder above.
 func rule(pkg string) (map[string]string, bool) {
 	for p := pkg; ; {
@@ -208,7 +222,7 @@ func TestImportDirection(t *testing.T) {
 		}
 		for _, imp := range p.Imports {
 			to, ours := strings.CutPrefix(imp, module)
-			if _, ok := edges[to]; ours && !ok {
+			if _, ok := edges[to]; ours && !ok && !mayShare(pkg, to) {
 				t.Errorf("%s imports %s, which no line allows", pkg, to)
 			}
 		}

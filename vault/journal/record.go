@@ -16,6 +16,9 @@ import (
 // magic is how a segment of the journal begins.
 const magic = "conclave journal 2\n"
 
+// Magic is the start of a segment, for callers that check its format before they open the journal.
+const Magic = magic
+
 // A record's data on the disk is: i64 stamp ‖ the leaf's bytes, sealed. The seal covers the stamp and the leaf's number. The hash beside it is the SHA-256 of those
 // bytes on the disk: it shows damage without the key, and confirms no guess.
 const stampSize = 8

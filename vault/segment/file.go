@@ -200,7 +200,7 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Open scans the headers of a file's records.
+// Open scans the headers of a file's records. A file of a newer format is release.ErrNewer and not Damage, so that nobody repairs it.
 func Open(path, magic string) (*File, error) {
 	first, err := FirstOf(path)
 	if err != nil {
@@ -222,6 +222,9 @@ func Open(path, magic string) (*File, error) {
 		return nil, err
 	}
 	if f.Damage = f.checkHeader(header); f.Damage != nil {
+		if _, err := CheckFormat(path, magic); err != nil {
+			return nil, err
+		}
 		return f, nil
 	}
 	return f, f.scan(r)

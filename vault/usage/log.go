@@ -44,6 +44,9 @@ const (
 	alarmEvery = time.Minute
 )
 
+// Magic is the start of a segment, for callers that check its format before they open the log.
+const Magic = magic
+
 // Config of a Log.
 type Config struct {
 	Dir        string       // made (0700) if missing

@@ -20,6 +20,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 )
@@ -246,8 +247,12 @@ func Load(path string) (Config, error) {
 }
 
 // LoadOwn is Load for commands that write into the node's data directory. It refuses root where another user runs the node, who could not read what root writes.
+// It also refuses a data directory of another release, which no such command may change.
 func LoadOwn(path string) (Config, error) {
 	c, err := Load(path)
+	if err == nil {
+		err = datadir.Check(c.DataDir)
+	}
 	if err != nil || os.Geteuid() != 0 {
 		return c, err
 	}

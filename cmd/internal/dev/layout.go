@@ -17,6 +17,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
@@ -49,6 +50,16 @@ func DefaultDir() (string, error) {
 		state = filepath.Join(home, ".local", "state")
 	}
 	return filepath.Join(state, "conclave", "dev"), nil
+}
+
+// checkRelease refuses a cluster of another release. It comes before anything is written: DIR/bin may hold the only program that runs it.
+func (l layout) checkRelease() error {
+	for i := 1; i <= maxNodes; i++ {
+		if err := datadir.Check(filepath.Join(l.node("n"+strconv.Itoa(i)), "data")); err != nil {
+			return fmt.Errorf("%w. For a new cluster, give another --dir", err)
+		}
+	}
+	return nil
 }
 
 // prepare makes the folders, and copies this program to DIR/bin, because the one that runs may be a temporary file of the go

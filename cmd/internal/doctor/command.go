@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -92,6 +93,9 @@ func (c *checkup) configuration(file string) []Result {
 
 // node checks what the server of this configuration meets.
 func (c *checkup) node(ctx context.Context) []Result {
+	if err := datadir.Check(c.cfg.DataDir); err != nil { // the other checks would open its token, write to it and misjudge its files
+		return []Result{fail("data directory", err.Error(), "for the other checks of this node, run the doctor of the release that wrote it")}
+	}
 	c.server = c.serverOf(c.cfg.DataDir)
 	if m, err := node.LoadMembership(c.cfg.DataDir); err != nil {
 		c.notMember = err

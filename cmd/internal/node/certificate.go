@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -160,6 +161,7 @@ func keep(path string, text []byte) error {
 // followRecord takes over what the state has for this node, until ctx ends: its certificate, and the key for gossip. What fails is tried again: a node serves without either.
 func (n *node) followRecord(ctx context.Context) error {
 	told, warned := "", false
+	var level uint32 // as noted in the data directory
 	for {
 		changed := n.replica.Changed()
 		s := n.replica.State()
@@ -169,7 +171,14 @@ func (n *node) followRecord(ctx context.Context) error {
 			err = errors.Join(n.shown.follow(own, s.Cluster().Authority, s.Applied()), n.followMembership(own, s), n.depositLogKey(s))
 			if own.Witness != n.cfg.Witness && !warned {
 				warned = true
-				n.log.Warn("whether a node is a witness is fixed when it joins, so the setting has no effect; to change it, remove the node and let it join anew", "witness", own.Witness)
+				n.log.Warn("whether a node is a witness is fixed when it joins, so the setting has no effect; "+
+					"to change it, see: conclave help machine-replaced", "witness", own.Witness)
+			}
+		}
+		if s.FeatureLevel() > level {
+			failed := datadir.RecordLevel(n.cfg.DataDir, s.FeatureLevel())
+			if err = errors.Join(err, failed); failed == nil {
+				level = s.FeatureLevel()
 			}
 		}
 		if err == nil {

@@ -330,9 +330,9 @@ func TestAMembershipMustBeWhole(t *testing.T) {
 		"no gossip key":     {strings.Replace(whole, `"gossip_key"`, `"gossip"`, 1), "membership.json is damaged"},
 		"no base64":         {strings.Replace(whole, `"gossip_key": "`, `"gossip_key": "*`, 1), "membership.json is damaged"},
 		"no key of its own": {strings.Replace(whole, `"id": "n1"`, `"id": "n9"`, 1), "membership.json is damaged"},
-		"another format":    {strings.Replace(whole, `"format": 2`, `"format": 3`, 1), "the data directory has format 3, and this release reads 2: start the release that wrote it"},
-		"not sealed":        {strings.Replace(whole, `"format": 2`, `"format": 1`, 1), "the data directory has format 1, and this release reads 2"},
-		"no format":         {strings.Replace(whole, `"format": 2,`, "", 1), "the data directory has format 1, and this release reads 2"},
+		"another format":    {strings.Replace(whole, `"format": 2`, `"format": 3`, 1), "a newer release"},
+		"not sealed":        {strings.Replace(whole, `"format": 2`, `"format": 1`, 1), "with data format 1"},
+		"no format":         {strings.Replace(whole, `"format": 2,`, "", 1), "with data format 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.write(p.file("membership.json"), c.text)

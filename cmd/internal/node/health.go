@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -269,6 +270,9 @@ Exit codes: 0 yes, 6 no or no answer, 7 sealed.`,
 func askHealth(ctx context.Context, cfg config.Config, services []string) (said metadata.MD, err error) {
 	client, err := connectHealth(ctx, cfg.DataDir)
 	if err != nil {
+		if other := datadir.Check(cfg.DataDir); other != nil { // only now: a running node of another release may well answer
+			return nil, kind.New(kind.Unavailable, fmt.Sprintf("node %s does not answer: %v", cfg.Node, other), nil)
+		}
 		return nil, kind.New(kind.Unavailable, fmt.Sprintf("node %s does not run here: %v", cfg.Node, err),
 			map[string]string{kind.MetaTry: "conclave server --config FILE   (or wait until it has started, and joined)"})
 	}

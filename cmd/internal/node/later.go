@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/archive"
@@ -102,14 +103,14 @@ func (l *inClear) take(e fsm.Event) {
 // openOldDisk takes the lifecycle log in the data directory of a node that cannot run any more. Its token may be lost. Unless one of the keys opens the log it stays sealed
 // until the custodians have answered: they are asked with what can be seen without the key, and that is checked when it is opened.
 func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (later, error) {
+	if err := datadir.Check(dir); err != nil {
+		return later{}, err
+	}
 	log := archive.EventsIn(dir)
 	if _, err := os.Stat(log); err != nil {
 		return later{}, fmt.Errorf("it is no node's data directory: %w", err)
 	}
-	m, err := LoadMembership(dir) // any other error leaves m empty, and the log may be good all the same
-	if errors.Is(err, ErrFormat) {
-		return later{}, fmt.Errorf("%w. For --log, have that release export the log: conclave log export", err)
-	}
+	m, _ := LoadMembership(dir) // an error leaves m empty, and the log may be good all the same
 	for _, key := range logKeys {
 		if l, err := readOldDisk(log, saved, key); !errors.Is(err, journal.ErrKey) {
 			return l, err

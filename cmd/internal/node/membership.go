@@ -12,7 +12,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -21,14 +23,14 @@ import (
 
 // Files of a node's data directory. raft's own are below cluster.
 const (
-	membershipFile = "membership.json"
+	membershipFile = datadir.MembershipFile
 	foundingFile   = "founding.entry"
 	reissuedFile   = "administrator.crt" // DER, until the cluster has recorded it or refused
-	journalDir     = "log"
-	usageDir       = "usage"
+	journalDir     = datadir.JournalDir
+	usageDir       = datadir.UsageDir
 	clusterDir     = "cluster"
 	// notesDir lies apart from raft's files, because it says what they must have.
-	notesDir = "notes"
+	notesDir = datadir.NotesDir
 	// backupFile says what this node saved last.
 	backupFile = "backup.json"
 	// givenUpFile says why the node can never start again.
@@ -49,7 +51,7 @@ type restoring struct{}
 
 func (restoring) Error() string {
 	return "this machine is to bring a cluster back, and waits for its custodians' answers: conclave restore BACKUP --config FILE --answer FILE …, with the same --log as before. " +
-		"To use it for something else, empty its data directory"
+		"To use the machine for something else, move its data directory aside: the answers open only with the token there"
 }
 
 // Is makes it an ErrNoCluster.
@@ -61,19 +63,16 @@ func restores(dir string) bool {
 	return err == nil && q.Generation != 0 && !q.Rehearsal // 0: of conclave recover, on a node
 }
 
-// dataFormat is that of everything in a data directory; files from before it was written down have the first. What the cluster agrees on has the feature level instead.
-// Format 1 was not sealed.
-const dataFormat = 2
-
-// ErrFormat: another release wrote the data directory.
-var ErrFormat = errors.New("the data directory has format")
-
 // ErrGivenUp: the cluster began another epoch without this node.
 var ErrGivenUp = errors.New("the cluster has gone on without this node")
 
 // LoadMembership reads to which cluster the node of a data directory belongs. ErrNoCluster: to none yet. ErrGivenUp: to none any more.
+// It fails as datadir.Check does for a directory of another release.
 func LoadMembership(dir string) (members.Membership, error) {
 	var m members.Membership
+	if err := datadir.Check(dir); err != nil {
+		return m, err
+	}
 	if why, err := os.ReadFile(filepath.Join(dir, givenUpFile)); err == nil {
 		return m, fmt.Errorf("%w: %s", ErrGivenUp, why)
 	}
@@ -90,34 +89,24 @@ func LoadMembership(dir string) (members.Membership, error) {
 	if err != nil {
 		return m, err
 	}
-	var written struct { // alone at first: who knows what else another format has
-		Format int `json:"format"`
-	}
-	if err := json.Unmarshal(b, &written); err != nil {
+	var file membershipText
+	if err := json.Unmarshal(b, &file); err != nil {
 		return m, fmt.Errorf("%s is damaged: %w; %s", membershipFile, err, giveBack)
 	}
-	if written.Format != 0 && written.Format != dataFormat {
-		return m, errFormat(written.Format)
-	}
-	if err := json.Unmarshal(b, &m); err != nil {
-		return m, fmt.Errorf("%s is damaged: %w; %s", membershipFile, err, giveBack)
-	}
-	if !whole(m) {
+	if file.Format != datadir.Format || !whole(file.Membership) {
 		return m, fmt.Errorf("%s is damaged: a part of it is missing; %s", membershipFile, giveBack)
 	}
-	if written.Format == 0 {
-		return members.Membership{}, errFormat(1)
-	}
-	return m, nil
+	return file.Membership, nil
 }
 
-func errFormat(format int) error {
-	return fmt.Errorf("%w %d, and this release reads %d: start the release that wrote it. To change over, restore a backup, since each release opens those of the one before it: conclave help all-is-lost",
-		ErrFormat, format, dataFormat)
+// membershipText is the content of membershipFile.
+type membershipText struct {
+	Format int `json:"format"`
+	members.Membership
 }
 
 // giveBack is what helps where a file is gone that no other node has.
-const giveBack = "bring it back from any backup of this node, or remove the node from the cluster (conclave node remove) and let it join anew with an empty data directory"
+const giveBack = "bring it back from any backup of this node. If you have none, " + rejoin.Advice
 
 // mendMembership brings back what was lost or damaged of the membership, from the copy that lies among the notes, with a checksum; or the copy.
 func mendMembership(dir string) error {
@@ -155,10 +144,7 @@ func saveMembership(dir string, m members.Membership) error {
 	if !whole(m) {
 		return errors.New("the cluster's answer lacks a part of the membership; nothing was written")
 	}
-	b, err := json.MarshalIndent(struct {
-		Format int `json:"format"`
-		members.Membership
-	}{dataFormat, m}, "", "  ")
+	b, err := json.MarshalIndent(membershipText{datadir.Format, m}, "", "  ")
 	if err != nil {
 		return err
 	}

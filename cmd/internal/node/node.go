@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -86,6 +87,9 @@ func Run(ctx context.Context, cfg config.Config, version string, log *slog.Logge
 
 // openToken opens the HSM. A node that is about to join makes its keys there now.
 func (n *node) openToken(context.Context) (err error) {
+	if err := datadir.Check(n.cfg.DataDir); err != nil { // before anything is repaired or created
+		return err
+	}
 	if err := mendMembership(n.cfg.DataDir); err != nil {
 		return fmt.Errorf("membership: %w", err)
 	}

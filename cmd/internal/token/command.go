@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -168,6 +169,9 @@ func probeCommand(env *cli.Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			cfg, err := config.Load(file)
 			if err != nil {
+				return err
+			}
+			if err := datadir.Check(cfg.DataDir); err != nil {
 				return err
 			}
 			t, err := Look(cfg, thorough)
