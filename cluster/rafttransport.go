@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 )
 
 // raftTransport is raft's transport with two additions: it refuses terms that no election can have led to, and it sends a message that fails on a dead
@@ -142,7 +144,8 @@ func (t *raftTransport) believe(term uint64) error {
 // answered returns an error for an answer in a term that its sender cannot have got to.
 func (t *raftTransport) answered(from raft.ServerID, asked, term uint64) error {
 	if term > asked && !t.mayLead(from) {
-		return fmt.Errorf("%w: %s, which nobody elects, answers in term %d to term %d: it gets no entries. If this goes on, remove it, and let it join with an empty data directory", errTerm, nodeOf(from), term, asked)
+		return fmt.Errorf("%w: %s, which nobody elects, answers in term %d to term %d: it gets no entries. If this goes on, %s",
+			errTerm, nodeOf(from), term, asked, rejoin.Advice)
 	}
 	return t.believe(term)
 }

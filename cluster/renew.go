@@ -65,7 +65,9 @@ func (l *Leases) grant(r lease.Renew) (lease.Grant, error) {
 		l.log.Warn("two processes run as one node, or its data directory was restored; only the later process gets leases", "of", r.Node, "boot", r.Boot)
 	}
 	if !disagreed && table.Disagrees(r.Node) {
-		l.log.Error("a node has another history of events than this leader: the disk of one of them was changed", "of", r.Node, "index", r.History.Index, "events", r.History.Size)
+		l.log.Error("a node has another history of events than this leader: the disk of one of them was changed, "+
+			"or one runs an unreleased build that replays the log differently; compare their versions, and delete nothing",
+			"of", r.Node, "index", r.History.Index, "events", r.History.Size)
 	}
 	l.reported.Broadcast()
 	return grant, err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 )
 
 // Raft's followers take any entries from whoever leads in a later term, and give up their own for them. That is right as long as a leader has what was committed, and raft elects no
@@ -34,7 +36,8 @@ func (ms *membership) undoes(command any) error {
 	by := raft.ServerID(header.ID) // it is who it says: see raftConn
 	err := fmt.Errorf("%w: node %s leads, and lacks entry %d and later ones, up to %d. If its machine was stolen, cut it off from the network and remove it (conclave node remove %[2]s --stolen). "+
 		"If another stolen machine led before, this node may have those entries from it alone: cut that one off, and start this node again. "+
-		"If nodes were started on old copies of their disks, stop those, and let them join anew", ErrUndoes, nodeOf(by), lost, ms.committed())
+		"If nodes were started on old copies of their disks, stop those, and on each of them %[5]s",
+		ErrUndoes, nodeOf(by), lost, ms.committed(), rejoin.Advice)
 	if _, known := ms.usurpers.LoadOrStore(machineIn(by), err); !known {
 		n.log.Error("a leader is not followed any more", "peer", string(nodeOf(by)), "err", err)
 		n.port.expel(map[machine]bool{machineIn(by): true})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cluster/store"
 )
 
@@ -173,7 +174,7 @@ func (ms *membership) admitRaft(ctx context.Context, name NodeID, m machine, cal
 		return nil
 	}
 	err := fmt.Errorf("%w: this node does not know the machine that calls itself %s, and too few of the members that it does know (%s) confirm that it is a member. If they were all replaced while this node was away, "+
-		"remove this node and join anew, with an empty data directory and a new token", ErrNotMember, name, list(nodes(known)))
+		"%s", ErrNotMember, name, list(nodes(known)), rejoin.Advice)
 	ms.estranged.Store(&err)
 	return err
 }

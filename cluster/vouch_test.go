@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 )
 
 // replace removes a member for good, after another has got its vote.
@@ -45,7 +46,7 @@ func TestAReturningNodeAsksWhoLeads(t *testing.T) {
 				n3 := w.start("n3")
 				if all {
 					w.never(10*time.Second, "n3 takes entries from strangers", func() bool { return n3.reg.applied() > 0 })
-					if err := n3.Trouble(); !errors.Is(err, cluster.ErrNotMember) || !strings.Contains(err.Error(), "join anew") {
+					if err := n3.Trouble(); !errors.Is(err, cluster.ErrNotMember) || !strings.Contains(err.Error(), rejoin.Advice) {
 						t.Errorf("n3 says of itself: %v", err)
 					}
 					return

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 )
 
 // Device keeps a node's storage key, which wraps data keys and never leaves it. The key has an epoch. The device holds one epoch, or two during a roll (hsm.Storage).
@@ -30,7 +31,7 @@ type Device interface {
 var ErrToken = errors.New("store: this node's token does not open its data")
 
 // tokenHelp says what to do about ErrToken.
-const tokenHelp = "Nothing was changed. Start the node with its own, latest token. If that is lost, remove the node (conclave node remove) and let it join anew with an empty data directory"
+const tokenHelp = "Nothing was changed. Start the node with its own, latest token. If that is lost, " + rejoin.Advice
 
 // A sealed record is: u8 version ‖ u32 epoch ‖ the wrapped data key ‖ u32 CRC-32C of those ‖ what datakey makes of the plaintext. Each record carries its wrapped key, so
 // there is no file of keys that could be lost, or be older than the records. The CRC tells a damaged header from one of another token.

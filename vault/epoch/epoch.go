@@ -212,7 +212,7 @@ func (r Request) Describe() string {
 	}
 	given := "none"
 	if names := r.GivenUp(); len(names) > 0 {
-		given = fmt.Sprintf("%s: they must be off for good, and can only join anew, with empty disks", strings.Join(texts(names), ", "))
+		given = fmt.Sprintf("%s: they must be off for good, and can only join again as new machines", strings.Join(texts(names), ", "))
 	}
 	keys := "are held until an administrator releases them, because one may have been revoked since; custodians appoint the administrator"
 	if r.Begin.Complete {

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -51,7 +52,7 @@ func (t *trees) judge(other treeAt) (agrees, known bool) {
 
 // ErrOutvoted: the lifecycle log of this node, in its state and on its disk, is not the one that the others have.
 var ErrOutvoted = errors.New("a majority of the nodes has another history of events than this node: somebody changed its disk, or theirs. " +
-	"See what conclave log verify says; then remove each node that is wrong, and join it anew with an empty data directory")
+	otherBuild + "Otherwise see what conclave log verify says, and on each node that is wrong, " + rejoin.Advice)
 
 // History is the index of the state, and the size and root of its tree.
 func (r *Replica) History() (index, size uint64, root [32]byte) {

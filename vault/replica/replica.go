@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/journal"
 )
@@ -69,9 +70,16 @@ var ErrPoorer = errors.New("the lifecycle log on this node's disk has events tha
 
 // Differ notes for good that the journal has another history than the state, and why that is known.
 func (r *Replica) Differ(why error) {
-	r.alarm(fmt.Errorf("%w: %w. Either this disk was changed, or the cluster goes on from an older state, and what was revoked since is good there again. Find out which: keep a copy of the folder \"log\", "+
-		"and ask who has revoked something lately, and have it revoked again. Only then remove the node and let it join anew", ErrPoorer, why))
+	r.alarm(fmt.Errorf("%w: %w. Either this disk was changed, or the cluster goes on from an older state, "+
+		"and what was revoked since is good there again. "+otherBuild+
+		"Otherwise ask who has revoked something lately, and have it revoked again. Then "+rejoin.Advice, ErrPoorer, why))
 }
+
+// otherBuild is the innocent cause of a differing history. Replay is frozen only between releases, and nothing in the data says which
+// build wrote it.
+const otherBuild = "It is also possible that nothing is wrong with the data, and an unreleased build that replays the log differently " +
+	"wrote it. In that case start that build again, save a backup with it, and restore the backup with this release " +
+	"(conclave help disk-damaged). "
 
 func (r *Replica) alarm(err error) {
 	if r.differs.CompareAndSwap(nil, &err) {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -275,6 +277,12 @@ func TestAJournalThatKnowsMoreIsAnAlarm(t *testing.T) {
 			}
 			if err := second.replica.Complete(second.replica.State()); !errors.Is(err, replica.ErrPoorer) || second.replica.Differs() == nil {
 				t.Errorf("afterwards: %v, %v", err, second.replica.Differs())
+			}
+			// A build that replays an entry into another event looks exactly like this.
+			for _, want := range []string{"an unreleased build", rejoin.Advice} {
+				if err := second.replica.Differs(); err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("the alarm does not say %q: %v", want, err)
+				}
 			}
 			if len(second.fatal) > 0 {
 				t.Errorf("told to stop: %v", second.fatal)

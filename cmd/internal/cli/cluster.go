@@ -203,13 +203,13 @@ var nodeOrders = []nodeOrder{
 	}, {
 		use: "remove", short: "Drain a node and remove it from the cluster",
 		long: "When this returns, the node uses no key, has no vote and is no member. A node that is lost for good is removed in the same way. This cannot be undone: " +
-			"the node can only join anew, with an empty data directory and a new token (conclave node token).\n\n" +
+			"the node can only join again as a new machine (conclave help machine-replaced).\n\n" +
 			"While a key is being destroyed, every node must confirm that it erased it. So start the node and wait; or, if it is lost for good, use --without-receipts: " +
 			"the key's record then says that it was destroyed except on that node.\n\n" +
 			"More than half of the nodes in the custodians' roster must stay. If they would not, custodians first sign a roster without the node (conclave ceremony roster " +
 			"--leave-out). --stolen waits for neither, and tells you what a thief of the machine may know.",
 		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,
-		ask:  "Node %s leaves the cluster, for good: it can only join anew, with an empty data directory and a new token.",
+		ask:  "Node %s leaves the cluster, for good: it can only join again as a new machine.",
 		done: "node %s is no member any more; its data directory can be erased, when its usage log (usage/) is kept elsewhere",
 	},
 }

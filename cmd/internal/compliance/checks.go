@@ -102,7 +102,9 @@ var checks = []check{
 	{"logs-working", nil, "No node reports trouble with its usage log, its archive, its receivers or its disk, or that its usage log lacks anchored records.",
 		[]string{showStatus}, "Mend what the node reports.", []string{"conclave help monitoring"}, logsWorking},
 	{"log-agreed", nil, "A signed checkpoint continues the head of the lifecycle log that each node has. The records on the disks were not read.",
-		[]string{"conclave log verify"}, "Find out which history is the right one, and have the other nodes join anew.", []string{"conclave help audit"}, logAgreed},
+		[]string{"conclave log verify"},
+		"Keep every data directory. Find out which history is the right one, and replace the other nodes one at a time.",
+		[]string{"conclave help audit"}, logAgreed},
 }
 
 // operations are those for which the whole cluster can have a rule.

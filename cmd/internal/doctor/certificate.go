@@ -54,7 +54,7 @@ func (c *checkup) nodeCertificate() Result {
 			return absent(name, "this node belongs to no cluster yet")
 		}
 		return fail(name, c.notMember.Error(),
-			"run this as the user who runs the server; if the file is damaged, remove the node from the cluster and join it anew")
+			"run this as the user who runs the server; the server repairs a damaged file if it can: conclave help disk-damaged")
 	}
 	if c.cfg.Witness {
 		return absent(name, "a witness serves no client, and has none")

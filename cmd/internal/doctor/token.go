@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
@@ -54,9 +55,9 @@ func checkHSM(ctx context.Context, cfg config.Config) Result {
 		return inUse(thisHost().lockHolder(path + ".lock"))
 	case errors.Is(err, hsm.ErrPIN):
 		return fail(hsmName, "the PIN does not open the token "+path,
-			"give hsm.pin.file the PIN that the token was made with; without it the node must be joined anew, with an empty data directory")
+			"give hsm.pin.file the PIN that the token was made with. If it is lost, "+rejoin.Advice)
 	case err != nil:
-		return fail(hsmName, err.Error(), "restore the token's file from a copy, or join the node anew with an empty data directory")
+		return fail(hsmName, err.Error(), "restore the token's file from a copy. If you have none, "+rejoin.Advice)
 	}
 	result := tokenResult(t, cfg)
 	if err := t.Close(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
@@ -56,8 +57,8 @@ func ownToken(t hsm.Token, m members.Membership) error {
 }
 
 // tokenBack is what helps where a token is gone. A copy from before the last destruction lacks the storage key of today.
-const tokenBack = "bring it back from a copy that was made after the last destruction of a key, or remove the node from the cluster (conclave node remove) and let it join anew with an empty data directory. " +
-	"Keep the old directory: custodians can open its logs (conclave help at-rest)"
+const tokenBack = "bring it back from a copy that was made after the last destruction of a key. If you have none, " + rejoin.Advice +
+	". Custodians can still open the directory's logs (conclave help at-rest)"
 
 // openLog opens the lifecycle log of a data directory.
 func openLog(dir string, key *datakey.Key) (*journal.Journal, error) {

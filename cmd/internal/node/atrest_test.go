@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
@@ -100,7 +101,8 @@ func TestAWrongTokenChangesNothing(t *testing.T) {
 		before := sealed()
 		for says, keystore := range map[string][]byte{"is not the one that node n3 joined with": other, "it is an old copy": old} {
 			w.must(os.WriteFile(path, keystore, 0o600))
-			if _, err := w.launch("n3", w.net.Host("n3")); !errors.Is(err, store.ErrToken) || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "conclave node remove") {
+			_, err := w.launch("n3", w.net.Host("n3"))
+			if !errors.Is(err, store.ErrToken) || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), rejoin.Advice) {
 				t.Errorf("%s: %v", says, err)
 			}
 			if _, err := os.Stat(filepath.Join(dir, clusterDir, "damaged")); err == nil || !maps.Equal(before, sealed()) {

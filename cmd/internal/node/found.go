@@ -89,7 +89,8 @@ func (n *node) found(ctx context.Context) error {
 	entry, err := readSealed(n.cfg.DataDir, foundingFile, n.rest.logs)
 	pending := err == nil
 	if !pending && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s, with which the cluster begins, is damaged: %w; nothing has begun: run conclave init again, with an empty data directory", foundingFile, err)
+		return fmt.Errorf("%s, with which the cluster begins, is damaged: %w. If the cluster has ever answered, move only that file aside "+
+			"and start again. Otherwise move the data directory aside, and run conclave init again", foundingFile, err)
 	}
 	for pending && ctx.Err() == nil {
 		if n.replica.State().Initialised() {

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -184,7 +185,8 @@ func (s *survivor) judge(words []word) error {
 	for _, w := range words {
 		switch {
 		case errors.Is(w.err, cluster.ErrNotMember):
-			return fmt.Errorf("%w: node %s answers that this node is no member any more, so the others went on without it: join anew, with an empty data directory and a new token", ErrLives, w.node)
+			return fmt.Errorf("%w: node %s answers that this node is no member any more, so the others went on without it: %s",
+				ErrLives, w.node, rejoin.Advice)
 		case off(w.err):
 			continue
 		case w.err != nil:

@@ -153,7 +153,7 @@ func (r *restoration) wipe() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("not everything of the rehearsal is wiped: remove %s: %w", r.cfg.DataDir, err)
+		return fmt.Errorf("not everything of the rehearsal is wiped; delete the files that are named here: %w", err)
 	}
 	if r.cfg.HSM.Type != config.SoftType {
 		say(r.w, "The device still has the keys of this machine, with which the answers open: clear its token, or destroy the answers.")

@@ -125,7 +125,8 @@ type restoration struct {
 
 func openRestoration(cfg config.Config, path string, logs []string, w io.Writer, logKeys ...*datakey.Key) (_ *restoration, err error) {
 	if _, err := LoadMembership(cfg.DataDir); !errors.Is(err, ErrNoCluster) && !halfRestored(cfg.DataDir) {
-		return nil, errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: restore into an empty data directory, or go on with what is there (conclave recover)", cfg.DataDir), err)
+		return nil, errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: keep it, "+
+			"and either give data_dir a new path, or go on with what is there (conclave recover)", cfg.DataDir), err)
 	}
 	if err := mayBegin(cfg); err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
@@ -90,7 +91,7 @@ func chosen(cfg config.Config, pin []byte) error {
 func settled(source config.PIN, log *slog.Logger, use func(pin []byte) error) error {
 	pin, err := source.Read()
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w; bring it back, from its copy: the token opens with no other. If it is lost the node has to join anew, with an empty data directory", err)
+		return fmt.Errorf("%w; bring it back, from its copy: the token opens with no other. If it is lost, %s", err, rejoin.Advice)
 	}
 	if err != nil {
 		return err
