@@ -28,13 +28,15 @@ type Trust struct {
 	Event func(fsm.Event)
 	// Uncounted accepts a proof without a signed count, as one from an archive. It shows that its events happened, and not that there are no others.
 	Uncounted bool
+	// Former, if not nil, lets Verify read the files of FormerRelease, and compare a migrated log with a checkpoint of that release.
+	Former *Layout
 }
 
 // ErrTrust: nothing was given to believe in.
 var ErrTrust = errors.New("nothing can be verified without the cluster's CA certificate or the nodes' keys")
 
 // keys are those to verify signatures with. Every certificate in the file must be good, so that no byte of it is without meaning.
-func (t Trust) keys(certificates [][]byte) (Keys, error) {
+func (t Trust) keys(certificates [][]byte, former bool) (Keys, error) {
 	if t.Roots == nil && len(t.Keys) == 0 {
 		return nil, ErrTrust
 	}
@@ -47,6 +49,9 @@ func (t Trust) keys(certificates [][]byte) (Keys, error) {
 	all, err := KeysOf(certificates, t.Roots)
 	if err != nil && len(t.Keys) > 0 { // of an authority that is not known any more; the keys are enough
 		return t.Keys, nil
+	}
+	if err != nil && former {
+		return nil, finding("the file's certificates: %v; use the CA certificate that the cluster had under release %s", err, FormerRelease)
 	}
 	if err != nil {
 		return nil, finding("the file's certificates: %v; for a file from before the cluster's authority was replaced, add the nodes' keys: conclave log keys > FILE, then log verify --keys FILE", err)
@@ -89,7 +94,7 @@ func (e *Exporter) Done() bool { return e.next >= e.size }
 
 // Add writes a record; in a proof with its path to the root that the checkpoint signs.
 func (e *Exporter) Add(leaf uint64, data []byte, path []tlog.Hash) error {
-	l, _, err := newLine(leaf, data, path)
+	l, _, err := newLine(leaf, data, path, fsm.DecodeEvent)
 	if err != nil {
 		return findingAt(leaf, "%v", err)
 	}
@@ -109,6 +114,9 @@ type Report struct {
 	Last       time.Time // of the last event
 	// Nodes are the keys of all nodes that an export names, the former ones too, but for those whose machines were stolen.
 	Nodes Keys
+	// Former is set for a file of FormerRelease, even if it does not verify. FormerFrom is set if the earlier checkpoint is of that
+	// release and the file is of the migrated cluster.
+	Former, FormerFrom bool
 }
 
 // Verify reads an export or a proof and checks all of it: signatures, every byte of every line, the tree, and that it continues
@@ -124,17 +132,26 @@ func Verify(r io.Reader, from string, trust Trust) (Report, error) {
 	if err := decode(first, &h); err != nil {
 		return Report{}, finding("the file is no export and no proof, or its first line was changed")
 	}
-	keys, err := trust.keys(h.Certificates)
-	if err != nil {
-		return Report{}, err
+	former := isFormer(in.peek())
+	switch {
+	case former && trust.Former == nil:
+		return Report{Former: true}, ErrFormer
+	case former && (h.First != 0 || h.Frontier != nil || h.Count != ""):
+		return Report{Former: true}, finding("the first line was changed: it has fields that release %s did not write", FormerRelease)
+	case former: // its proofs have no count, and it continues only its own checkpoints
+		in.event, trust.Uncounted, trust.Former = trust.Former.Decode, true, nil
 	}
-	rep := Report{First: h.First}
+	keys, err := trust.keys(h.Certificates, former)
+	if err != nil {
+		return Report{Former: former}, err
+	}
+	rep := Report{First: h.First, Former: former}
 	if rep.Checkpoint, rep.Signers, err = Open(h.Checkpoint, keys); err != nil {
-		return Report{}, finding("the file's checkpoint: %v", err)
+		return Report{Former: former}, finding("the file's checkpoint: %v", err)
 	}
 	switch {
 	case h.Format == exportFormat && h.Key == "" && h.Count == "":
-		return rep, rep.export(in, from, Floor{h.First, h.Frontier}, keys, trust.Event)
+		return rep, rep.export(in, from, Floor{h.First, h.Frontier}, keys, trust)
 	case h.Format == proofFormat && h.Frontier == nil:
 		rep.Key = h.Key
 		return rep, rep.proof(in, from, h.Count, keys, trust.Uncounted)
@@ -142,31 +159,40 @@ func Verify(r io.Reader, from string, trust Trust) (Report, error) {
 	return rep, finding("the file has the format %q, which is not known here", h.Format)
 }
 
-func (rep *Report) export(in *lines, from string, floor Floor, keys Keys, tell func(fsm.Event)) error {
+func (rep *Report) export(in *lines, from string, floor Floor, keys Keys, trust Trust) error {
 	before, err := newEarlier(from)
 	if err != nil {
 		return err
 	}
 	rep.From = before.Size
+	if floor.Leaf == 0 {
+		before.former.layout = trust.Former
+	}
 	tree, err := floor.tree(rep.Checkpoint.Size)
 	if err != nil {
 		return err
 	}
 	var named namedKeys
-	var agreed uint64
+	var agreed, migrated uint64
 	for leaf := floor.Leaf; leaf < rep.Checkpoint.Size; leaf++ {
 		before.meet(leaf, &tree)
 		hash, e, err := rep.record(in, leaf)
 		if err != nil {
 			return err
 		}
-		if tell != nil {
-			tell(e)
+		if trust.Event != nil {
+			trust.Event(e)
+		}
+		if leaf < before.Size {
+			before.former.add(e)
 		}
 		named.take(rep.Checkpoint.Cluster, e)
 		tree.add(0, hash)
 		raised, _ := e.RaisedFloor()
 		agreed = max(agreed, raised)
+		if e.Action == Migration {
+			migrated = leaf
+		}
 	}
 	if tree.root() != rep.Checkpoint.Root {
 		return finding("the records do not make the root that was signed: one of them was rewritten together with its hash")
@@ -174,7 +200,8 @@ func (rep *Report) export(in *lines, from string, floor Floor, keys Keys, tell f
 	if agreed < floor.Leaf { // else anybody could cut off the beginning of an export
 		return finding("the file begins at leaf %d, and no event in it says that the cluster let earlier ones go: they were taken out", floor.Leaf)
 	}
-	if before.Size > 0 && before.Size < floor.Leaf {
+	// The tree of FormerRelease cannot be computed from a floor: that has today's hashes.
+	if before.Size > 0 && (before.Size < floor.Leaf || floor.Leaf > 0 && before.Size <= migrated) {
 		return fmt.Errorf("the earlier checkpoint has %d events, and this log begins at leaf %d; %w: %s", before.Size, floor.Leaf, ErrArchived, InArchive)
 	}
 	before.meet(0, &edge{})
@@ -182,7 +209,10 @@ func (rep *Report) export(in *lines, from string, floor Floor, keys Keys, tell f
 	if err := before.judge(rep.Checkpoint, keys, named); err != nil {
 		return err
 	}
-	rep.Nodes = named.keys(false)
+	rep.Nodes, rep.FormerFrom = named.keys(false), before.migrated
+	if rep.Former { // its events name no keys
+		rep.Nodes = keys
+	}
 	return rep.end(in)
 }
 
@@ -192,6 +222,9 @@ type earlier struct {
 	Checkpoint
 	note string // empty: none was given
 	same bool
+
+	former   formerTree
+	migrated bool // it is the same only in the layout of FormerRelease
 }
 
 func newEarlier(signed string) (earlier, error) {
@@ -208,7 +241,8 @@ func newEarlier(signed string) (earlier, error) {
 // meet compares the trees where the earlier one ended.
 func (b *earlier) meet(size uint64, tree *edge) {
 	if b.note != "" && size == b.Size {
-		b.same = tree.root() == b.Root
+		b.migrated = size > 0 && b.former.has(b.Root)
+		b.same = b.migrated || tree.root() == b.Root
 	}
 }
 
@@ -218,6 +252,9 @@ func (b *earlier) judge(now Checkpoint, keys Keys, named namedKeys) error {
 	}
 	_, _, err := Open(b.note, slices.Concat(keys, named.keys(b.same))) // what the log bears out, no thief made up
 	switch {
+	case err != nil && b.migrated:
+		return fmt.Errorf("the earlier checkpoint is of release %s and matches the log, but: %w; "+
+			"add --keys with the output of conclave log keys for the old cluster or for one of its exports", FormerRelease, err)
 	case err != nil:
 		return fmt.Errorf("the earlier checkpoint: %w", err)
 	case b.Cluster != now.Cluster:
@@ -240,7 +277,7 @@ func (rep *Report) record(in *lines, leaf uint64) (tlog.Hash, fsm.Event, error) 
 	case err != nil:
 		return tlog.Hash{}, fsm.Event{}, err
 	}
-	l, e, err := parse(b, leaf)
+	l, e, err := in.parse(b, leaf)
 	if err != nil {
 		return tlog.Hash{}, e, findingAt(leaf, "%v", err)
 	}
@@ -303,8 +340,8 @@ type event struct {
 }
 
 // newLine decodes a record for people; its leaf number is inside the hashed bytes too.
-func newLine(leaf uint64, data []byte, path []tlog.Hash) (line, fsm.Event, error) {
-	e, err := fsm.DecodeEvent(data)
+func newLine(leaf uint64, data []byte, path []tlog.Hash, decode func([]byte) (fsm.Event, error)) (line, fsm.Event, error) {
+	e, err := decode(data)
 	if err != nil {
 		return line{}, e, err
 	}
@@ -330,12 +367,30 @@ func render(v any) ([]byte, error) {
 var errLong = errors.New("a line is too long")
 
 // lines reads a file line by line, bounded.
-type lines struct{ r *bufio.Reader }
+type lines struct {
+	r     *bufio.Reader
+	event func(leaf []byte) (fsm.Event, error) // by the file's layout
 
-func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, 64<<10)} }
+	held    []byte // by peek
+	heldErr error
+}
+
+func newLines(r io.Reader) *lines {
+	return &lines{r: bufio.NewReaderSize(r, 64<<10), event: fsm.DecodeEvent}
+}
+
+// peek returns the next line without consuming it.
+func (l *lines) peek() []byte {
+	l.held, l.heldErr = l.next()
+	return l.held
+}
 
 // next returns a line with its end. io.EOF at the clean end, io.ErrUnexpectedEOF for a last line without an end.
 func (l *lines) next() ([]byte, error) {
+	if b, err := l.held, l.heldErr; b != nil || err != nil {
+		l.held, l.heldErr = nil, nil
+		return b, err
+	}
 	var b []byte
 	for {
 		part, err := l.r.ReadSlice('\n')
@@ -370,7 +425,7 @@ func decode(b []byte, v any) error {
 }
 
 // parse reads a line and checks it against the record in it.
-func parse(b []byte, leaf uint64) (line, fsm.Event, error) {
+func (in *lines) parse(b []byte, leaf uint64) (line, fsm.Event, error) {
 	var l line
 	if err := decode(b, &l); err != nil {
 		return l, fsm.Event{}, err
@@ -378,7 +433,7 @@ func parse(b []byte, leaf uint64) (line, fsm.Event, error) {
 	if tlog.RecordHash(l.Data) != l.Hash {
 		return l, fsm.Event{}, errors.New("the record does not match the hash beside it")
 	}
-	want, e, err := newLine(leaf, l.Data, l.Path)
+	want, e, err := newLine(leaf, l.Data, l.Path, in.event)
 	if err != nil {
 		return l, e, err
 	}

@@ -36,7 +36,7 @@ func (rep *Report) proof(in *lines, from, count string, keys Keys, uncounted boo
 		case err != nil:
 			return finding("after leaf %d: %v", next, err)
 		}
-		if next, err = rep.proven(b, next); err != nil {
+		if next, err = rep.proven(in, b, next); err != nil {
 			return err
 		}
 	}
@@ -53,12 +53,12 @@ func (rep *Report) counted(count string, keys Keys) error {
 	return nil
 }
 
-func (rep *Report) proven(b []byte, least uint64) (next uint64, err error) {
+func (rep *Report) proven(in *lines, b []byte, least uint64) (next uint64, err error) {
 	var place struct{ Leaf uint64 }
 	if json.Unmarshal(b, &place) != nil || place.Leaf < least {
 		return 0, finding("after leaf %d: the line is not what was proven, or out of order", least)
 	}
-	l, e, err := parse(b, place.Leaf)
+	l, e, err := in.parse(b, place.Leaf)
 	if err != nil {
 		return 0, findingAt(place.Leaf, "%v", err)
 	}
