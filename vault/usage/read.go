@@ -55,7 +55,11 @@ func (l *Log) Read(q Query) (p Page, err error) {
 }
 
 // ReadDir is Read for the records below a number, such as the Next that Walk found. It needs no Log.
-func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (p Page, err error) {
+func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (Page, error) {
+	return readDir(dir, nil, key, q, durable)
+}
+
+func readDir(dir string, former *Layout, key *datakey.Key, q Query, durable uint64) (p Page, err error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return Page{}, err
@@ -64,7 +68,7 @@ func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (p Page, err
 		durable = min(durable, q.End)
 	}
 	p = Page{Next: q.From, End: durable}
-	if err := p.begin(paths); err != nil {
+	if err := p.begin(paths, former); err != nil {
 		return Page{}, err
 	}
 	for range pageSegments {
@@ -73,7 +77,7 @@ func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (p Page, err
 			p.Done = true
 			return p, nil
 		}
-		if err := p.collect(path, key, q, durable); err != nil || len(p.Entries) == q.Limit {
+		if err := p.collect(path, former, key, q, durable); err != nil || len(p.Entries) == q.Limit {
 			return p, err
 		}
 		if next == "" || p.Next >= durable {
@@ -92,11 +96,11 @@ func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (p Page, err
 }
 
 // begin notes when the first record was written.
-func (p *Page) begin(paths []string) error {
+func (p *Page) begin(paths []string, former *Layout) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	w := walker{path: paths[0], visit: func(e Entry) error {
+	w := walker{path: paths[0], former: former, visit: func(e Entry) error {
 		if p.First = e.Time; e.Sequence != 0 {
 			p.Begins = e.Time
 		}
@@ -123,8 +127,8 @@ func segmentOf(paths []string, number uint64) (path, next string) {
 }
 
 // collect takes what is wanted of one file.
-func (p *Page) collect(path string, key *datakey.Key, q Query, durable uint64) error {
-	w := walker{path: path, key: key, visit: func(e Entry) error {
+func (p *Page) collect(path string, former *Layout, key *datakey.Key, q Query, durable uint64) error {
+	w := walker{path: path, former: former, key: key, visit: func(e Entry) error {
 		switch {
 		case e.Sequence >= durable || len(p.Entries) == q.Limit:
 			return errStop

@@ -45,6 +45,10 @@ const (
 //
 // key may be nil. Then the chain is checked and no seal, and uses, refusals and starts have only their Kind and Sequence.
 func Walk(dir string, key *datakey.Key, visit func(Entry) error) (Summary, error) {
+	return walk(dir, nil, key, visit)
+}
+
+func walk(dir string, former *Layout, key *datakey.Key, visit func(Entry) error) (Summary, error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return Summary{}, fmt.Errorf("usage log: %w", err)
@@ -64,7 +68,7 @@ func Walk(dir string, key *datakey.Key, visit func(Entry) error) (Summary, error
 		return s.count(e, visit)
 	}
 	for i, path := range paths {
-		w := walker{path: path, key: key, visit: count}
+		w := walker{path: path, former: former, key: key, visit: count}
 		if i > 0 {
 			w.expect, w.follows = &s.Head, s.Next
 		}
@@ -110,6 +114,7 @@ func (s *Summary) count(e Entry, visit func(Entry) error) error {
 // walker goes through one segment.
 type walker struct {
 	path    string
+	former  *Layout       // nil: today's
 	key     *datakey.Key  // nil: see Walk
 	expect  *segment.Hash // that the segment continues; nil: whatever its link says
 	follows uint64        // with expect: the number that it must begin with
@@ -127,7 +132,7 @@ var errStop = errors.New("stop")
 
 // file walks through the whole segment.
 func (w *walker) file() (*segment.File, error) {
-	f, err := segment.Open(w.path, magic)
+	f, err := segment.Open(w.path, w.magic())
 	if err != nil {
 		return nil, fmt.Errorf("usage log: %w", err)
 	}
@@ -161,7 +166,7 @@ func (w *walker) readError(err error) error {
 
 // record checks one record and shows it.
 func (w *walker) record(r segment.Record, first bool) error {
-	e, err := openEntry(nil, r.Number, r.Data) // the chain comes first: it tells damage from a wrong key
+	e, err := w.inClear(r) // the chain comes first: it tells damage from a wrong key
 	if err != nil {
 		return w.damage(r.Number, err.Error())
 	}
