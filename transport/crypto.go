@@ -2,13 +2,11 @@ package transport
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -22,19 +20,9 @@ func signInput(data []byte, prehashed bool, scheme string) hsm.SignInput {
 	return in
 }
 
-// using is as for a request whose data must be there. A client that sends an empty request by mistake, when it tries again for instance, would keep a signature or a ciphertext of nothing.
-func using[T any](ctx context.Context, data []byte, do func(policy.Principal) (*T, error)) (*T, error) {
-	return as(ctx, func(c policy.Principal) (*T, error) {
-		if data == nil {
-			return nil, fmt.Errorf("%w: the request has no data; if an empty message is meant, say so with an empty text", control.ErrInvalid)
-		}
-		return do(c)
-	})
-}
-
 // Sign implements vaultpb.CryptoServer.
 func (s cryptoServer) Sign(ctx context.Context, r *vaultpb.SignRequest) (*vaultpb.SignReply, error) {
-	return using(ctx, r.Data, func(c policy.Principal) (*vaultpb.SignReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.SignReply, error) {
 		o, err := s.vault.Crypto.Sign(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), signInput(r.GetData(), r.GetPrehashed(), r.GetScheme()))
 		return &vaultpb.SignReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Scheme: string(o.Scheme), Signature: o.Bytes,
@@ -59,7 +47,7 @@ func (s cryptoServer) Verify(ctx context.Context, r *vaultpb.VerifyRequest) (*va
 
 // Mac implements vaultpb.CryptoServer.
 func (s cryptoServer) Mac(ctx context.Context, r *vaultpb.MacRequest) (*vaultpb.MacReply, error) {
-	return using(ctx, r.Data, func(c policy.Principal) (*vaultpb.MacReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.MacReply, error) {
 		o, err := s.vault.Crypto.MAC(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetData())
 		return &vaultpb.MacReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Mac: o.Bytes, Node: s.node, Index: o.Index,
@@ -83,7 +71,7 @@ func bareFromPB(b *vaultpb.Bare) *vault.Bare {
 
 // Encrypt implements vaultpb.CryptoServer.
 func (s cryptoServer) Encrypt(ctx context.Context, r *vaultpb.EncryptRequest) (*vaultpb.EncryptReply, error) {
-	return using(ctx, r.Plaintext, func(c policy.Principal) (*vaultpb.EncryptReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.EncryptReply, error) {
 		o, err := s.vault.Crypto.Encrypt(ctx, c, fsm.KeyName(r.GetName()), vault.Plaintext{
 			Bytes: r.GetPlaintext(), Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()),
 		})

@@ -287,7 +287,8 @@ func TestAKnownSerialNeedsItsKey(t *testing.T) {
 	defer cancel()
 	// What an empty request, or a node without a lease as this one, is refused for before anybody asks who calls.
 	before := map[protoreflect.Name]kind.Kind{"GetPublished": kind.NotFound,
-		"ExportKey": kind.InvalidArgument, "Decapsulate": kind.InvalidArgument, "Sign": kind.InvalidArgument, "Mac": kind.InvalidArgument, "Encrypt": kind.InvalidArgument, "SetBudget": kind.InvalidArgument,
+		"ExportKey": kind.InvalidArgument, "Decapsulate": kind.InvalidArgument,
+		"Sign": kind.Unavailable, "Mac": kind.Unavailable, "SetBudget": kind.InvalidArgument,
 		"VerifyMac": kind.Unavailable, "GenerateDataKey": kind.Unavailable, "Agree": kind.Unavailable, "GetProvider": kind.NotFound, "Login": kind.NotFound,
 	}
 	index, services := s.replica.Applied(), vaultpb.File_transport_vaultpb_vault_proto.Services()

@@ -1,8 +1,10 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -23,7 +25,10 @@ func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*v
 			return nil, err
 		}
 		p, err := s.vault.Uses.List(ctx, c, f, r.GetPageToken(), int(r.GetPageSize()))
-		return &vaultpb.ListUsesReply{Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB), NextPageToken: p.Next, Index: p.Index}, err
+		return &vaultpb.ListUsesReply{
+			Node: cmp.Or(r.GetNode(), s.node), Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB),
+			NextPageToken: p.Next, Index: p.Index,
+		}, err
 	})
 }
 
@@ -76,10 +81,12 @@ func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 	case usage.KindRead:
 		kind, key, id = "read", e.KeyID, ""
 	}
+	principal := fsm.Actor(e.Principal)
 	return &vaultpb.Use{
 		Node: string(e.Node), Kind: kind,
 		Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Index: e.Index, Key: key, KeyId: id,
 		Version: e.Version, Action: e.Action, Principal: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 		RequestId: e.RequestID, Reason: e.Reason, Bytes: e.Bytes, Outcome: e.Outcome.String(), Withholds: e.Of, Missing: e.Missing,
+		Operation: strings.TrimPrefix(e.Action, "key."), Role: string(principal.Role()), Name: principal.Name(), Serial: e.Credential,
 	}
 }

@@ -118,6 +118,27 @@ func (r route) read(into proto.Message, in runtime.Marshaler, req *http.Request,
 			return err
 		}
 	}
+	return checkData(into)
+}
+
+// checkData refuses a request to sign, MAC or encrypt that lacks the message. A caller who loses the body by mistake, in a retry for
+// example, would otherwise keep a signature or a ciphertext of nothing. gRPC has no such check, because clients that were generated
+// before these fields became optional send nothing for an empty message.
+func checkData(request proto.Message) error {
+	var data []byte
+	switch r := request.(type) {
+	case *vaultpb.SignRequest:
+		data = r.Data
+	case *vaultpb.MacRequest:
+		data = r.Data
+	case *vaultpb.EncryptRequest:
+		data = r.Plaintext
+	default:
+		return nil
+	}
+	if data == nil {
+		return errors.New(`the request has no data; if you mean an empty message, send ""`)
+	}
 	return nil
 }
 

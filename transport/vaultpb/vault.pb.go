@@ -3985,7 +3985,7 @@ func (x *PublicKeyReply) GetIndex() uint64 {
 type SignRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3,oneof" json:"data,omitempty"` // the message, at most 1 MiB, or its digest; needed, also when it is empty
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3,oneof" json:"data,omitempty"` // the message, at most 1 MiB, or its digest; REST requires it even if it is empty
 	Prehashed     bool                   `protobuf:"varint,3,opt,name=prehashed,proto3" json:"prehashed,omitempty"`
 	Scheme        string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`    // empty: the algorithm's default
 	Version       uint32                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // any active version; 0: the primary one
@@ -4321,7 +4321,7 @@ func (x *VerifyReply) GetIndex() uint64 {
 type MacRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3,oneof" json:"data,omitempty"`  // needed, also when it is empty
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3,oneof" json:"data,omitempty"`  // REST requires it even if it is empty
 	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // any active version; 0: the primary one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4586,7 +4586,7 @@ func (x *Bare) GetAssociatedData() []byte {
 type EncryptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Needed, also when it is empty. At most 1 MiB; for an rsa-*-oaep key at most 190, 318 or 446 bytes.
+	// REST requires it even if it is empty. At most 1 MiB; for an rsa-*-oaep key at most 190, 318 or 446 bytes.
 	Plaintext []byte `protobuf:"bytes,2,opt,name=plaintext,proto3,oneof" json:"plaintext,omitempty"`
 	// Authenticated, not stored: the same context must be given to decrypt. None with an rsa-*-oaep key.
 	Context       map[string]string `protobuf:"bytes,3,rep,name=context,proto3" json:"context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -7179,8 +7179,8 @@ type IssueCertificateRequest struct {
 	Role      string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // administrator, user; one's own role and name need no administrator, and the Go client fills them in where both are empty
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Csr       []byte                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"` // DER PKCS#10; the private key stays with the caller
-	// Whole seconds, counted from the time in the request id; at most 398 days, and of one's own for a user as long as the present one was. Where there is none
-	// the Go client takes 90 days, and of one's own the present one's.
+	// Whole seconds, counted from the time in the request id; at most 398 days, and of one's own for a user as long as the present one was. Absent or 0: 90 days, and
+	// the signature must cover that value. For the caller's own certificate the Go client fills in the lifetime of the present one.
 	Ttl *durationpb.Duration `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// The caller's signature, by the private key of his own certificate, over what is asked for (fsm/warrant says its form). The Go client makes it.
 	SigningKey []byte `protobuf:"bytes,6,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // DER SubjectPublicKeyInfo of that key
@@ -13646,11 +13646,15 @@ func (x *ListUsesRequest) GetReads() bool {
 }
 
 type ListUsesReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Items         []*Use                 `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`                                        // may be few, and none, before the last page
-	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
-	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`                                       // of the state of the node that was called
-	Unanswered    []*UnansweredNode      `protobuf:"bytes,5,rep,name=unanswered,proto3" json:"unanswered,omitempty"`                              // of which uses are missing, all or some
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node that the request names, or else the node that was called. Use.node says whose log each item is from.
+	//
+	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+	Node          string            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Items         []*Use            `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`                                        // may be few, and none, before the last page
+	NextPageToken string            `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
+	Index         uint64            `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`                                       // of the state of the node that was called
+	Unanswered    []*UnansweredNode `protobuf:"bytes,5,rep,name=unanswered,proto3" json:"unanswered,omitempty"`                              // of which uses are missing, all or some
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13683,6 +13687,14 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+}
+
+// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+func (x *ListUsesReply) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
 }
 
 func (x *ListUsesReply) GetItems() []*Use {
@@ -13767,28 +13779,36 @@ func (x *UnansweredNode) GetError() string {
 
 // Use is one use of a private or secret key, a refusal, or a read: see kind.
 type Use struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // of its record in the node's usage log
-	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`          // by the node's wall clock, before the last decision about it
-	Boot          string                 `protobuf:"bytes,3,opt,name=boot,proto3" json:"boot,omitempty"`          // of the node's process
-	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`       // applied by the state that decided; for a durable record by the one that admitted the use
-	Key           string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`            // name
-	KeyId         string                 `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	Action        string                 `protobuf:"bytes,8,opt,name=action,proto3" json:"action,omitempty"`                         // such as key.sign
-	Principal     string                 `protobuf:"bytes,9,opt,name=principal,proto3" json:"principal,omitempty"`                   // who: spiffe://CLUSTER/ROLE/NAME
-	Credential    string                 `protobuf:"bytes,11,opt,name=credential,proto3" json:"credential,omitempty"`                // that was shown: a certificate's serial number, or the fingerprint of a key without one
-	Factors       string                 `protobuf:"bytes,18,opt,name=factors,proto3" json:"factors,omitempty"`                      // by which the caller proved who it is, a comma between
-	Door          string                 `protobuf:"bytes,19,opt,name=door,proto3" json:"door,omitempty"`                            // protocol by which the call came
-	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                      // from where
-	RequestId     string                 `protobuf:"bytes,12,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // as the caller named it
-	Bytes         uint64                 `protobuf:"varint,13,opt,name=bytes,proto3" json:"bytes,omitempty"`                         // that the action was given
-	Outcome       string                 `protobuf:"bytes,14,opt,name=outcome,proto3" json:"outcome,omitempty"`                      // done, not-verified, refused, withheld: the result was held back by a decision at the last moment; not-recorded: uses of any keys that are missing here, or may be
-	Withholds     uint64                 `protobuf:"varint,15,opt,name=withholds,proto3" json:"withholds,omitempty"`                 // withheld: sequence of the record that said done; 0: none did
-	Reason        string                 `protobuf:"bytes,17,opt,name=reason,proto3" json:"reason,omitempty"`                        // that the caller gave, or why it was refused
-	Missing       uint64                 `protobuf:"varint,21,opt,name=missing,proto3" json:"missing,omitempty"`                     // refused: refusals before this one that were only counted; not-recorded: how many uses, 0 if nobody knows; of a read: its repeats that were only counted
-	Kind          string                 `protobuf:"bytes,60,opt,name=kind,proto3" json:"kind,omitempty"`                            // use: of a key; request: refused before it came to a key, or a connection; read; empty with not-recorded
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Node       string                 `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
+	Sequence   uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // of its record in the node's usage log
+	Time       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`          // by the node's wall clock, before the last decision about it
+	Boot       string                 `protobuf:"bytes,3,opt,name=boot,proto3" json:"boot,omitempty"`          // of the node's process
+	Index      uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`       // applied by the state that decided; for a durable record by the one that admitted the use
+	Key        string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`            // name
+	KeyId      string                 `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	Version    uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	Action     string                 `protobuf:"bytes,8,opt,name=action,proto3" json:"action,omitempty"`                         // such as key.sign
+	Principal  string                 `protobuf:"bytes,9,opt,name=principal,proto3" json:"principal,omitempty"`                   // who: spiffe://CLUSTER/ROLE/NAME
+	Credential string                 `protobuf:"bytes,11,opt,name=credential,proto3" json:"credential,omitempty"`                // that was shown: a certificate's serial number, or the fingerprint of a key without one
+	Factors    string                 `protobuf:"bytes,18,opt,name=factors,proto3" json:"factors,omitempty"`                      // by which the caller proved who it is, a comma between
+	Door       string                 `protobuf:"bytes,19,opt,name=door,proto3" json:"door,omitempty"`                            // protocol by which the call came
+	Address    string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                      // from where
+	RequestId  string                 `protobuf:"bytes,12,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // as the caller named it
+	Bytes      uint64                 `protobuf:"varint,13,opt,name=bytes,proto3" json:"bytes,omitempty"`                         // that the action was given
+	Outcome    string                 `protobuf:"bytes,14,opt,name=outcome,proto3" json:"outcome,omitempty"`                      // done, not-verified, refused, withheld: the result was held back by a decision at the last moment; not-recorded: uses of any keys that are missing here, or may be
+	Withholds  uint64                 `protobuf:"varint,15,opt,name=withholds,proto3" json:"withholds,omitempty"`                 // withheld: sequence of the record that said done; 0: none did
+	Reason     string                 `protobuf:"bytes,17,opt,name=reason,proto3" json:"reason,omitempty"`                        // that the caller gave, or why it was refused
+	Missing    uint64                 `protobuf:"varint,21,opt,name=missing,proto3" json:"missing,omitempty"`                     // refused: refusals before this one that were only counted; not-recorded: how many uses, 0 if nobody knows; of a read: its repeats that were only counted
+	Kind       string                 `protobuf:"bytes,60,opt,name=kind,proto3" json:"kind,omitempty"`                            // use: of a key; request: refused before it came to a key, or a connection; read; empty with not-recorded
+	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+	Operation string `protobuf:"bytes,61,opt,name=operation,proto3" json:"operation,omitempty"` // action without the prefix "key."; use action
+	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+	Role string `protobuf:"bytes,62,opt,name=role,proto3" json:"role,omitempty"` // the ROLE in principal; use principal
+	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+	Name string `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"` // the NAME in principal; use principal
+	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+	Serial        string `protobuf:"bytes,63,opt,name=serial,proto3" json:"serial,omitempty"` // the same as credential; use credential
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13966,6 +13986,38 @@ func (x *Use) GetMissing() uint64 {
 func (x *Use) GetKind() string {
 	if x != nil {
 		return x.Kind
+	}
+	return ""
+}
+
+// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+func (x *Use) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+func (x *Use) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+func (x *Use) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
+func (x *Use) GetSerial() string {
+	if x != nil {
+		return x.Serial
 	}
 	return ""
 }
@@ -20964,8 +21016,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05actor\x18= \x01(\tR\x05actor\x12\x18\n" +
 	"\aactions\x18> \x03(\tR\aactions\x12\x1a\n" +
 	"\boutcomes\x18? \x03(\tR\boutcomes\x12\x14\n" +
-	"\x05reads\x18@ \x01(\bR\x05reads\"\xbe\x01\n" +
-	"\rListUsesReply\x12,\n" +
+	"\x05reads\x18@ \x01(\bR\x05reads\"\xd6\x01\n" +
+	"\rListUsesReply\x12\x16\n" +
+	"\x04node\x18\x01 \x01(\tB\x02\x18\x01R\x04node\x12,\n" +
 	"\x05items\x18\x02 \x03(\v2\x16.conclave.vault.v1.UseR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12A\n" +
@@ -20974,7 +21027,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"unanswered\":\n" +
 	"\x0eUnansweredNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"\xa3\x04\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x91\x05\n" +
 	"\x03Use\x12\x12\n" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12.\n" +
@@ -20999,7 +21052,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\twithholds\x18\x0f \x01(\x04R\twithholds\x12\x16\n" +
 	"\x06reason\x18\x11 \x01(\tR\x06reason\x12\x18\n" +
 	"\amissing\x18\x15 \x01(\x04R\amissing\x12\x12\n" +
-	"\x04kind\x18< \x01(\tR\x04kind\"\x12\n" +
+	"\x04kind\x18< \x01(\tR\x04kind\x12 \n" +
+	"\toperation\x18= \x01(\tB\x02\x18\x01R\toperation\x12\x16\n" +
+	"\x04role\x18> \x01(\tB\x02\x18\x01R\x04role\x12\x16\n" +
+	"\x04name\x18\n" +
+	" \x01(\tB\x02\x18\x01R\x04name\x12\x1a\n" +
+	"\x06serial\x18? \x01(\tB\x02\x18\x01R\x06serial\"\x12\n" +
 	"\x10TreeHeadsRequest\"Y\n" +
 	"\x0eTreeHeadsReply\x121\n" +
 	"\x05heads\x18\x01 \x03(\v2\x1b.conclave.vault.v1.TreeHeadR\x05heads\x12\x14\n" +

@@ -24,7 +24,7 @@ type CertificateRequest struct {
 	Role      fsm.Role
 	Name      string
 	CSR       []byte            // DER, PKCS #10
-	Life      time.Duration     // whole seconds, from that in the request's id on
+	Life      time.Duration     // whole seconds, from that in the request's id on; 0: warrant.DefaultLife
 	Returning bool              // see fsm.Identity
 	Signature warrant.Signature // the caller's, over the warrant that says all this: every replica verifies it
 }
@@ -40,6 +40,7 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 	if err != nil {
 		return none(err)
 	}
+	q.Life = cmp.Or(q.Life, warrant.DefaultLife)
 	r, err := checkIssue(q.Role, q.Name, q.CSR, q.Life)
 	if err != nil {
 		return none(err)

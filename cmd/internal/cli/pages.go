@@ -87,7 +87,7 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	if last.get("archived") == nil { // only a list that begins at the log's floor speaks of it
 		last = last.without("archived")
 	}
-	return list.end(last.without("items", "index"))
+	return list.end(last.without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
 }
 
 // listing prints a list that comes in pages, in one format.
