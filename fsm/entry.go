@@ -6,6 +6,8 @@ import (
 	"reflect"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // Entry is one proposal: what the log carries. Time is the leader's stamp; until the leader stamps it, it is zero.
@@ -117,7 +119,7 @@ func DecodeCommand(data []byte) (Command, error) {
 func (w envelope) command(unknown bool) (Command, error) {
 	d, known := byNumber[w.Type]
 	if !known && w.MustUnderstand {
-		return nil, fmt.Errorf("%w: type %d", ErrUnknownEntry, w.Type)
+		return nil, release.Newer(ErrUnknownEntry, fmt.Sprintf("the entry has type %d, which this release does not know", w.Type))
 	}
 	if !known {
 		return Ignored{Type: w.Type}, nil
@@ -130,7 +132,7 @@ func (w envelope) command(unknown bool) (Command, error) {
 	case !unknown && !more:
 		return c.Elem().Interface().(Command), nil
 	case w.MustUnderstand:
-		return nil, fmt.Errorf("%w: type %d carries a field of a newer release", ErrUnknownEntry, w.Type)
+		return nil, release.Newer(ErrUnknownEntry, fmt.Sprintf("the entry of type %d has a field that this release does not know", w.Type))
 	default:
 		return nil, invalid("an entry of type %d carries an unknown field", w.Type)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // eventVersion opens every leaf. A new form gets a new number; the old ones stay readable for ever, because the tree over
@@ -48,6 +50,9 @@ func DecodeEvent(data []byte) (Event, error) {
 	r := reader{rest: data}
 	if len(data) > maxEvent {
 		return Event{}, fmt.Errorf("%w: %d bytes, the limit is %d", ErrEvent, len(data), maxEvent)
+	}
+	if len(data) > 0 && data[0] > eventVersion {
+		return Event{}, release.Check(ErrEvent, "the event has version", data[0], eventVersion)
 	}
 	if v := r.take(1); len(v) != 1 || v[0] != eventVersion {
 		return Event{}, fmt.Errorf("%w: they do not begin with version %d", ErrEvent, eventVersion)

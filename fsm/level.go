@@ -1,6 +1,10 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm/release"
+)
 
 // FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by
 // node at the level that its log says, and is then raised by an entry. Level 1 is released and frozen; level 2 is open. See levelneeds.go
@@ -43,7 +47,7 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 		}
 	}
 	if c.Level > FeatureLevel {
-		return x.halt("it raises the feature level to %d, and this release understands %d: upgrade this node", c.Level, FeatureLevel)
+		return x.halt("it raises the feature level to %d, and this release understands %d", c.Level, FeatureLevel)
 	}
 	x.state.cluster.FeatureLevel = c.Level
 	x.emit(Event{
@@ -57,6 +61,6 @@ func levelName(level uint32) string { return fmt.Sprintf("level %d", level) }
 
 // halt stops the node at this entry: others apply it, and this release cannot.
 func (x *execution) halt(format string, args ...any) error {
-	x.stop = fmt.Errorf("%w: %s", ErrUnknownEntry, fmt.Sprintf(format, args...))
+	x.stop = release.Newer(ErrUnknownEntry, fmt.Sprintf(format, args...))
 	return x.stop
 }

@@ -56,7 +56,7 @@ func (c InitCluster) check(x *execution) error {
 		return invalid("feature level %d, and this release speaks none below %d", c.FeatureLevel, oldestLevel)
 	}
 	if c.FeatureLevel > FeatureLevel {
-		return x.halt("the cluster begins at feature level %d, and this release understands %d: upgrade this node", c.FeatureLevel, FeatureLevel)
+		return x.halt("the cluster begins at feature level %d, and this release understands %d", c.FeatureLevel, FeatureLevel)
 	}
 	// Certificates are not parsed here: what a parser accepts changes with its release, and replicas may run two of them.
 	if err := validSize("the authority's certificate", c.Authority, 1, maxCertificate); err != nil {

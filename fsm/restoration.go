@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // restoration is a state that is being read from a snapshot. Keys come in their tree's order and are appended to it. What follows
@@ -48,15 +50,18 @@ func (s *restoration) restore(number byte, record []byte, first bool) error {
 	}
 	i := slices.IndexFunc(kinds, func(k kind) bool { return k.number == number })
 	if i < 0 {
-		return invalid("it is of kind %d, which this release does not know", number)
+		return release.Newer(ErrInvalid, fmt.Sprintf("the snapshot has a record of kind %d, which this release does not know", number))
 	}
 	return kinds[i].read(s, record)
 }
 
 func (s *restoration) restoreHeader(record []byte) error {
 	var h header
-	if unknown, err := decode(record, &h); err != nil || unknown {
-		return invalid("it is malformed or of a newer release")
+	switch unknown, err := decode(record, &h); {
+	case err != nil:
+		return invalid("it is malformed")
+	case unknown:
+		return release.Newer(ErrInvalid, "the snapshot has a field that this release does not know")
 	}
 	tree, err := NewFrontier(h.Leaves, h.Frontier)
 	if err != nil {
@@ -66,7 +71,8 @@ func (s *restoration) restoreHeader(record []byte) error {
 		return invalid("the floor of its lifecycle log does not fit the tree")
 	}
 	if h.Cluster.FeatureLevel > FeatureLevel {
-		return invalid("it is of feature level %d, and this release understands %d: upgrade this node", h.Cluster.FeatureLevel, FeatureLevel)
+		return release.Newer(ErrInvalid,
+			fmt.Sprintf("the snapshot is at feature level %d, and this release understands up to %d", h.Cluster.FeatureLevel, FeatureLevel))
 	}
 	s.state.applied, s.state.now, s.state.restriction, s.state.lastBarrier, s.state.tree = h.Applied, h.Time, h.Restriction, h.LastBarrier, tree
 	s.state.cluster, s.state.leftAvailable, s.state.master, s.state.ledger = h.Cluster, h.LeftAvailable, h.Master, h.Uses

@@ -11,6 +11,8 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // A snapshot is: the magic line; records; a length of zero; SHA-256 over everything before. A record is its length and its CRC-32C in four
@@ -113,6 +115,9 @@ func readSnapshot(r io.Reader) (*State, error) {
 	in := &summingReader{in: bufio.NewReaderSize(r, 64<<10), sum: sha256.New()}
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
+		if err := release.CheckMagic(ErrSnapshot, "the snapshot has format", string(magic), snapshotMagic); err != nil {
+			return nil, err
+		}
 		return nil, fmt.Errorf("%w: it does not begin with %q", ErrSnapshot, snapshotMagic)
 	}
 	s := newRestoration()
@@ -125,7 +130,7 @@ func readSnapshot(r io.Reader) (*State, error) {
 			break
 		}
 		if err := s.restore(record[0], record[1:], n == 0); err != nil {
-			return nil, fmt.Errorf("%w: record %d: %w", ErrSnapshot, n, err)
+			return nil, release.Wrap(ErrSnapshot, fmt.Errorf("record %d: %w", n, err))
 		}
 	}
 	if err := in.trailer(); err != nil {

@@ -8,6 +8,8 @@ var (
 	ErrPIN = errors.New("hsm: the PIN is not correct")
 	// ErrTokenDamaged: the keystore or the token cannot be read, or does not verify.
 	ErrTokenDamaged = errors.New("hsm: the token is damaged")
+	// ErrTokenNewer: the keystore or a record on the token has a format that this release does not know yet.
+	ErrTokenNewer = errors.New("hsm: a newer release of Conclave wrote the token: keep it, and upgrade this node (conclave help upgrade)")
 	// ErrTokenExists: a new token would overwrite an existing one.
 	ErrTokenExists = errors.New("hsm: a token exists here already")
 

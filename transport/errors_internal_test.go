@@ -91,6 +91,7 @@ var outcomes = map[string]struct {
 	// Only a start and a restore meet these; in a call they would be a defect.
 	"hsm.ErrPIN":          {hsm.ErrPIN, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrTokenDamaged": {hsm.ErrTokenDamaged, outcome{hidden, codes.Internal, 1}},
+	"hsm.ErrTokenNewer":   {hsm.ErrTokenNewer, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrTokenExists":  {hsm.ErrTokenExists, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrNoMaster":     {hsm.ErrNoMaster, outcome{hidden, codes.Internal, 1}},
 

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -122,6 +123,15 @@ func parseHeader(b []byte) (header, []byte, error) {
 		return header{}, nil, errHeader
 	}
 	return h, b[headerSize:], nil
+}
+
+// checkFormat reports a ciphertext that a newer release made with the given key. Almost any text begins with a byte above
+// ciphertextFormat, so only the key id tells the two apart: every later format keeps it in its place.
+func checkFormat(b []byte, id fsm.KeyID) error {
+	if len(b) < headerSize || !(header{key: uuid.UUID(b[1:17])}).names(id) {
+		return nil
+	}
+	return release.Check(control.ErrNotVerified, "the ciphertext has format", b[0], ciphertextFormat)
 }
 
 // aad is the associated data: the header, then the context's pairs sorted by name, each string length-prefixed.

@@ -159,7 +159,11 @@ func (cr *Crypto) decrypt(ctx context.Context, req guard.Request, in Ciphertext)
 	}
 	req.Version, req.Reason, req.Bytes = head.version, in.Reason, uint64(len(body))
 	if headErr != nil { // who may not use the key learns nothing about the ciphertext either
-		if _, err := cr.guard.Inspect(ctx, req); err != nil {
+		s, err := cr.guard.Inspect(ctx, req)
+		if err == nil {
+			err = checkFormat(in.Bytes, s.Key.ID)
+		}
+		if err != nil {
 			return Output{}, err
 		}
 		return Output{}, fmt.Errorf("%w: %w", control.ErrNotVerified, headErr)

@@ -127,7 +127,12 @@ func (k *Keyring) keep(h keyHeader, key *datakey.Key) {
 
 // unwrap asks the device for the data key of an earlier process.
 func unwrap(ctx context.Context, device Device, h *keyHeader) (*datakey.Key, error) {
-	if h[0] != keyringVersion || !bytes.Equal(h.sum(), h[keyHeaderSize-4:]) {
+	intact := bytes.Equal(h.sum(), h[keyHeaderSize-4:])
+	if intact && h[0] > keyringVersion { // not ErrDamaged, which would have the file discarded
+		return nil, fmt.Errorf("store: the record has format %d, and this release reads up to %d; a newer release of Conclave wrote it: "+
+			"upgrade this node (conclave help upgrade)", h[0], keyringVersion)
+	}
+	if !intact || h[0] != keyringVersion {
 		return nil, fmt.Errorf("%w: its header does not verify", ErrDamaged)
 	}
 	held, err := epochs(ctx, device)

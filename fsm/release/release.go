@@ -22,12 +22,15 @@ type classed struct {
 	class error
 }
 
-func (c classed) Unwrap() error        { return c.error }
-func (c classed) Is(target error) bool { return errors.Is(c.class, target) }
+func (c classed) Unwrap() []error { return []error{c.error, c.class} }
 
 // Newer reports data of a newer release. The evidence is a sentence about something that a checksum or signature covers. class may be nil.
 func Newer(class error, evidence string) error {
-	return classed{fmt.Errorf("%s; %w", evidence, ErrNewer), class}
+	err := fmt.Errorf("%s; %w", evidence, ErrNewer)
+	if class == nil {
+		return err
+	}
+	return classed{err, class}
 }
 
 // Claimed is Newer for evidence that nothing vouches for.

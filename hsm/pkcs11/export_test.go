@@ -44,6 +44,9 @@ func SampleRecord() []byte {
 	return record{Format: recordFormat, Sequence: 1, Tag: make([]byte, importTagSize), Wrap: c, Export: c}.encode()
 }
 
+// NewerRecord is a record in the next format.
+func NewerRecord() []byte { return record{Format: recordFormat + 1}.encode() }
+
 // ChangeRecord changes a record as somebody with the PIN could.
 func ChangeRecord(b []byte, sequence uint64, change func(tag []byte, p *hsm.Persistence)) ([]byte, error) {
 	r, err := decodeRecord(b)

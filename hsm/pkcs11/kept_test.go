@@ -219,6 +219,13 @@ func TestSwappedMaster(t *testing.T) {
 }
 
 // FuzzDecodeRecord: total, and canonical: what decodes encodes to the same bytes.
+func TestARecordOfANewerReleaseIsNoDamage(t *testing.T) {
+	_, err := pkcs11.DecodeRecord(pkcs11.NewerRecord())
+	if !errors.Is(err, hsm.ErrTokenNewer) || errors.Is(err, hsm.ErrTokenDamaged) {
+		t.Error(err)
+	}
+}
+
 func FuzzDecodeRecord(f *testing.F) {
 	good := pkcs11.SampleRecord()
 	if _, err := pkcs11.DecodeRecord(good); err != nil {
@@ -232,7 +239,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		switch {
 		case err == nil && !bytes.Equal(again, b):
 			t.Errorf("%x encodes as %x", b, again)
-		case err != nil && !errors.Is(err, hsm.ErrTokenDamaged):
+		case err != nil && !errors.Is(err, hsm.ErrTokenDamaged) && !errors.Is(err, hsm.ErrTokenNewer):
 			t.Errorf("%x: %v", b, err)
 		}
 	})

@@ -67,6 +67,10 @@ func decodeRecord(b []byte) (*record, error) {
 	if len(b) > maxRecord || cbor.Unmarshal(b, r) != nil {
 		return nil, fmt.Errorf("%w: no record of a kept master", hsm.ErrTokenDamaged)
 	}
+	if r.Format > recordFormat {
+		return nil, fmt.Errorf("the record of a kept master has format %d, this release reads up to %d: %w",
+			r.Format, recordFormat, hsm.ErrTokenNewer)
+	}
 	if r.Format != recordFormat {
 		return nil, fmt.Errorf("%w: the record of a kept master has format %d, this release reads %d", hsm.ErrTokenDamaged, r.Format, recordFormat)
 	}

@@ -211,7 +211,8 @@ func FuzzParseKeystoreIsTotal(f *testing.F) {
 	f.Add([]byte("CNCLVSFT\x00\x01\x01"))
 	f.Add(make([]byte, 100))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if err := soft.ParseKeystore(resum(append(b, make([]byte, 32)...))); err != nil && !errors.Is(err, hsm.ErrTokenDamaged) {
+		err := soft.ParseKeystore(resum(append(b, make([]byte, 32)...)))
+		if err != nil && !errors.Is(err, hsm.ErrTokenDamaged) && !errors.Is(err, hsm.ErrTokenNewer) {
 			t.Fatal(err)
 		}
 	})

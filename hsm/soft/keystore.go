@@ -81,6 +81,9 @@ func parseHeader(s *cryptobyte.String) (h header, size uint32, err error) {
 	if !s.ReadBytes(&mark, len(Magic)) || string(mark) != Magic || !s.ReadUint16(&version) {
 		return h, 0, fmt.Errorf("%w: not a keystore", hsm.ErrTokenDamaged)
 	}
+	if version > formatVersion { // the checksum at the end of the file, which every format keeps, has ruled out damage
+		return h, 0, fmt.Errorf("keystore format %d, this release reads up to %d: %w", version, formatVersion, hsm.ErrTokenNewer)
+	}
 	if version != formatVersion {
 		return h, 0, fmt.Errorf("%w: keystore format %d, this release reads %d", hsm.ErrTokenDamaged, version, formatVersion)
 	}

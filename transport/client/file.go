@@ -11,6 +11,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -148,7 +149,10 @@ func readEnvelope(src io.Reader, key FileKey) (f envelope, err error) {
 	case err != nil:
 		return f, errCutOff
 	case !strings.HasPrefix(string(head), fileMagic):
-		return f, fmt.Errorf("the file %w: its beginning is damaged, or a newer release of Conclave made it", ErrNotVerified)
+		if err := release.CheckMagic(ErrNotVerified, "the file has format", string(head), fileMagic); err != nil {
+			return f, err
+		}
+		return f, fmt.Errorf("the file %w: its beginning is damaged", ErrNotVerified)
 	}
 	header := make([]byte, len(head)+int(binary.BigEndian.Uint16(head[len(fileMagic):])))
 	if n, err := fill(in, header); err != nil {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -157,7 +158,13 @@ var errForeign = kind.New(kind.NotVerified, "the ciphertext is damaged, or anoth
 // Decrypt decrypts a seed that any plugin with this key has encrypted, under any version.
 func (p *Plugin) Decrypt(ctx context.Context, r *kmsapi.DecryptRequest) (*kmsapi.DecryptResponse, error) {
 	wrapped, sealed, ok := split(r.GetCiphertext())
-	if !ok || len(r.GetKeyId()) > maxKeyID || !strings.HasPrefix(r.GetKeyId(), idPrefix) {
+	ours := len(r.GetKeyId()) <= maxKeyID && strings.HasPrefix(r.GetKeyId(), idPrefix)
+	if ours && len(r.GetCiphertext()) > 0 {
+		if err := release.Check(nil, "the ciphertext has format", r.GetCiphertext()[0], format); err != nil {
+			return nil, kind.New(kind.NotVerified, err.Error(), nil)
+		}
+	}
+	if !ok || !ours {
 		return nil, errForeign
 	}
 	aead, err := p.open(ctx, &dataKey{KeyID: r.GetKeyId(), Wrapped: wrapped})

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/hex"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/proof"
 )
 
@@ -25,6 +27,7 @@ type Manifest struct {
 	// Identity is that node's identity key (SubjectPublicKeyInfo, DER), which signed the backup.
 	Identity []byte
 	Software string // version of the program that wrote it
+	Level    uint32 // feature level of the cluster; 0 if the release that wrote it did not record it, which means 1
 	Digest   [32]byte
 	Log      fsm.Tree // of the lifecycle log
 	// First is the leaf at which the backup's log begins: the cluster's floor. Earlier events are in archives, and no restore needs them.
@@ -57,6 +60,7 @@ const maxManifest = 64 << 20
 // The text of a manifest stands on its own: what fsm calls its fields may change, a backup may not.
 type manifestText struct {
 	Format     int          `json:"conclave_backup"`
+	Level      uint32       `json:"feature_level,omitempty"`
 	Cluster    string       `json:"cluster"`
 	Epoch      uint32       `json:"epoch"`
 	Index      uint64       `json:"index"`
@@ -124,6 +128,7 @@ func each[A, B any](all []A, convert func(A) B) []B {
 
 func (m Manifest) encode() ([]byte, error) {
 	t := manifestText{
+		Level:  m.Level,
 		Format: Format, Cluster: m.Cluster, Epoch: m.Epoch, Index: m.Index, Time: m.Time, Written: m.Written, Node: m.Node, Alone: m.Alone, Identity: m.Identity, Software: m.Software,
 		Digest: hex.EncodeToString(m.Digest[:]), Checkpoint: m.Checkpoint, First: m.First, Since: m.Since, Algorithms: m.Algorithms,
 		Master: masterText{m.Master.Generation, m.Master.Threshold, m.Master.Commitments, m.Master.Check, m.Master.Backup},
@@ -142,17 +147,25 @@ func (m Manifest) encode() ([]byte, error) {
 // decodeManifest reads a manifest and checks all that can be known without its signature.
 func decodeManifest(text []byte) (Manifest, error) {
 	var t manifestText
-	if err := json.Unmarshal(text, &t); err != nil {
+	err := json.Unmarshal(text, &t) // it fills in what it can, even if a newer layout has fields of other types
+	if newer := cmp.Or(
+		release.Check(ErrBackup, "the backup has layout", t.Format, Format),
+		release.Check(ErrBackup, "the backup is at feature level", t.Level, fsm.FeatureLevel),
+	); newer != nil {
+		return Manifest{}, newer
+	}
+	if err != nil {
 		return Manifest{}, fmt.Errorf("%w: its manifest cannot be read: %w", ErrBackup, err)
 	}
 	if t.Format != Format {
-		return Manifest{}, fmt.Errorf("%w: it has layout %d, and this program knows %d: take the one that wrote it, or a newer one", ErrBackup, t.Format, Format)
+		return Manifest{}, fmt.Errorf("%w: it has layout %d, which no release writes", ErrBackup, t.Format)
 	}
 	digest, err := hex.DecodeString(t.Digest)
 	if err != nil || len(digest) != 32 {
 		return Manifest{}, fmt.Errorf("%w: the digest of its state is not one", ErrBackup)
 	}
 	m := Manifest{
+		Level:   t.Level,
 		Cluster: t.Cluster, Epoch: t.Epoch, Index: t.Index, Time: t.Time, Written: t.Written, Node: t.Node, Alone: t.Alone, Identity: t.Identity, Software: t.Software,
 		Digest: [32]byte(digest), Checkpoint: t.Checkpoint, First: t.First, Since: t.Since, Algorithms: t.Algorithms,
 		Master: fsm.Master{Generation: t.Master.Generation, Threshold: t.Master.Threshold, Commitments: t.Master.Commitments, Check: t.Master.Check, Backup: t.Master.Backup},

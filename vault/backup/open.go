@@ -18,6 +18,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/proof"
@@ -233,7 +234,7 @@ func (c *Content) State() (*fsm.State, error) {
 	defer closer.Close()
 	machine := fsm.New()
 	if err := machine.Restore(r); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBackup, err)
+		return nil, release.Wrap(ErrBackup, err)
 	}
 	s, m := machine.State(), c.file.manifest
 	if s.ClusterID() != m.Cluster || s.Applied() != m.Index || s.Tree() != m.Log || s.Digest() != m.Digest || s.Cluster().Floor.Leaf != m.First {

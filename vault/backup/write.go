@@ -132,6 +132,7 @@ func (s Source) manifest(signer note.Signer) (Manifest, error) {
 	}
 	master.Since, master.Ceremony = 0, ""
 	return Manifest{
+		Level:   s.State.FeatureLevel(),
 		Cluster: s.State.ClusterID(), Epoch: s.State.Cluster().Epoch, Index: s.State.Applied(), Time: s.State.Time().Time(), Written: s.Now.UTC(), Node: s.Node, Alone: s.Alone, Identity: public, Software: s.Software,
 		Digest: s.State.Digest(), Log: tree, First: s.State.Cluster().Floor.Leaf, Checkpoint: checkpoint, Algorithms: algorithms(s.State), Master: master, Rosters: s.State.Rosters(),
 	}, nil

@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // cardVersion starts a custodian's public card; another layout gets another number.
@@ -43,6 +44,9 @@ func ParsePublic(card []byte) (fsm.Custodian, error) {
 		return fsm.Custodian{}, fmt.Errorf("%w: a public card has at most %d bytes", ErrIdentity, maxCardBytes)
 	}
 	fields := strings.Fields(strings.TrimPrefix(string(card), "\ufeff"))
+	if err := release.CheckMagic(ErrIdentity, "the public card has layout", strings.Join(fields, " "), cardVersion+" "); err != nil {
+		return fsm.Custodian{}, err
+	}
 	if len(fields) != 4 && len(fields) != 5 || fields[0] != cardVersion {
 		return fsm.Custodian{}, fmt.Errorf("%w: a public card is one line \"%s NAME age1… KEY\"", ErrIdentity, cardVersion)
 	}

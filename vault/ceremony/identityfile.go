@@ -13,6 +13,7 @@ import (
 	"filippo.io/age/armor"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -231,10 +232,14 @@ func DecodeIdentity(text []byte) (*Identity, error) {
 		return nil, fmt.Errorf("%w: more than %d bytes", ErrIdentity, maxIdentityBytes)
 	}
 	var t identityText
-	if err := json.Unmarshal(text, &t); err != nil {
+	malformed := json.Unmarshal(text, &t) // it fills in the version even if a newer layout has fields of other types
+	defer clear(t.Seed)
+	if err := release.Check(ErrIdentity, "the custodian file has layout", t.Version, identityVersion); err != nil {
+		return nil, err
+	}
+	if malformed != nil {
 		return nil, fmt.Errorf("%w: not the text of an identity", ErrIdentity)
 	}
-	defer clear(t.Seed)
 	if t.Version != identityVersion {
 		return nil, fmt.Errorf("%w: layout %d, this program knows %d", ErrIdentity, t.Version, identityVersion)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
 )
 
@@ -136,6 +137,9 @@ func (p Paper) Identity() (*Identity, error) {
 	defer clear(b)
 	if p.Next() <= PaperLines || !bytes.Equal(paperSum(b[:paperBytes-4]), b[paperBytes-4:paperBytes]) {
 		return nil, fmt.Errorf("%w: each line checks, and the whole does not: lines are missing, or of two papers", ErrPaper)
+	}
+	if err := release.Check(ErrPaper, "the paper has layout", b[0], paperLayout); err != nil {
+		return nil, err
 	}
 	rest := b
 	take := func(n int) (part []byte) { part, rest = rest[:n], rest[n:]; return part }

@@ -16,6 +16,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -97,6 +98,9 @@ func read(kind string, text []byte, v any) error {
 		return fmt.Errorf("it has no %s, or more than one", kind)
 	}
 	if err := decoding.Unmarshal(block.Bytes, v); err != nil {
+		if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); unknown { // the files have no version number: they grow by fields
+			return release.Claimed(nil, "the file has a field that this release does not know")
+		}
 		return errors.New("it is damaged, or of another release of this program")
 	}
 	return nil
@@ -119,7 +123,7 @@ func ParseRequest(text []byte) (Request, error) {
 		err = r.check()
 	}
 	if err != nil {
-		return Request{}, fmt.Errorf("%w: %w", ErrRequest, err)
+		return Request{}, release.Wrap(ErrRequest, err)
 	}
 	return r, nil
 }
@@ -293,7 +297,7 @@ func (a Answer) Encode() ([]byte, error) {
 func ParseAnswer(text []byte) (Answer, error) {
 	var a Answer
 	if err := read(answerType, text, &a); err != nil {
-		return Answer{}, fmt.Errorf("%w: %w", ErrAnswer, err)
+		return Answer{}, release.Wrap(ErrAnswer, err)
 	}
 	return a, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -68,6 +69,9 @@ func (t JoinToken) Reveal() (string, error) {
 func ParseJoinToken(text string) (JoinToken, error) {
 	rest, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
 	if !ok {
+		if err := release.CheckMagic(control.ErrToken, "the join token has format", strings.TrimSpace(text), tokenPrefix); err != nil {
+			return JoinToken{}, err
+		}
 		return JoinToken{}, fmt.Errorf("%w: it does not begin with %s", control.ErrToken, tokenPrefix)
 	}
 	if len(rest) > maxTokenText {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/proof"
 )
@@ -99,7 +100,10 @@ func Verify(text []byte) (v Verified, err error) {
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	var f file
 	if len(text) > MaxFile || json.Unmarshal(text, &f) != nil || f.Minutes.Layout != layout {
-		return v, fmt.Errorf("%w: it is not the file that \"conclave ceremony minutes\" writes, or one of another release", ErrMinutes)
+		if err := release.Check(ErrMinutes, "the minutes have layout", f.Minutes.Layout, layout); err != nil {
+			return v, err
+		}
+		return v, fmt.Errorf("%w: it is not the file that \"conclave ceremony minutes\" writes", ErrMinutes)
 	}
 	if again, err := f.encode(); err != nil || !bytes.Equal(again, text) { // else people could read something else in it than was signed
 		return v, fmt.Errorf("%w: the file was changed after it was written", ErrMinutes)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/pki"
 )
 
@@ -53,6 +54,11 @@ func (c Checkpoint) text() string {
 // parseText accepts exactly what text makes: one form for each checkpoint.
 func parseText(s string) (Checkpoint, error) {
 	lines := strings.Split(s, "\n")
+	if len(lines) > 4 { // the format has no version number: it grows by extension lines behind the root
+		if _, err := parseText(strings.Join(lines[:3], "\n") + "\n"); err == nil {
+			return Checkpoint{}, release.Claimed(ErrCheckpoint, "the checkpoint has lines that this release does not know")
+		}
+	}
 	if len(lines) != 4 {
 		return Checkpoint{}, fmt.Errorf("%w: it has not three lines", ErrCheckpoint)
 	}

@@ -3,6 +3,7 @@ package proof
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/pki"
 )
 
@@ -129,7 +131,14 @@ func Verify(r io.Reader, from string, trust Trust) (Report, error) {
 		return Report{}, finding("the file has no first line: %v", err)
 	}
 	var h header
-	if err := decode(first, &h); err != nil {
+	err = decode(first, &h) // it fills in the format even if a newer one has other fields
+	if newer := cmp.Or(
+		release.CheckMagic(nil, "the export has format", h.Format, exportFormat),
+		release.CheckMagic(nil, "the proof has format", h.Format, proofFormat),
+	); newer != nil {
+		return Report{}, finding("%v", newer)
+	}
+	if err != nil {
 		return Report{}, finding("the file is no export and no proof, or its first line was changed")
 	}
 	former := isFormer(in.peek())
@@ -428,6 +437,9 @@ func decode(b []byte, v any) error {
 func (in *lines) parse(b []byte, leaf uint64) (line, fsm.Event, error) {
 	var l line
 	if err := decode(b, &l); err != nil {
+		if _, newer := fsm.DecodeEvent(l.Data); errors.Is(newer, release.ErrNewer) && tlog.RecordHash(l.Data) == l.Hash {
+			err = newer // the line shows fields of an event that this release does not know
+		}
 		return l, fsm.Event{}, err
 	}
 	if tlog.RecordHash(l.Data) != l.Hash {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
 
@@ -86,6 +87,9 @@ func (l *Log) resume() (cut uint64, err error) {
 		f, err := w.file()
 		if d, ok := errors.AsType[*Damage](err); ok && d.Number == f.First && d.Reason == errKey.Error() {
 			return 0, fmt.Errorf("%w. If this node has a new token, move the whole folder %s to an archive: custodians can open it (conclave help at-rest)", err, l.cfg.Dir)
+		}
+		if errors.Is(err, release.ErrNewer) {
+			return 0, err
 		}
 		if err != nil {
 			return 0, fmt.Errorf("%w; see with: conclave usage verify, and move the file to where it is kept as evidence", err)

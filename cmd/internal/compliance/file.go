@@ -18,6 +18,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/conclave-vault/conclave/fsm/release"
 )
 
 // maxFileBytes bounds a report. Those of the built-in profiles have some 100 KiB.
@@ -152,7 +154,10 @@ func decode(text []byte) (s signed, err error) {
 		}
 	}
 	if json.Unmarshal(file, &s) != nil || s.Report.Format != format {
-		return s, errors.New(`the file is not what "conclave report compliance" writes, or it is of a newer release`)
+		if err := release.CheckMagic(nil, "the report has format", s.Report.Format, format); err != nil {
+			return s, err
+		}
+		return s, errors.New(`the file is not what "conclave report compliance" writes`)
 	}
 	if !s.intact() { // before a page is made of a stranger's bytes
 		return s, errors.New("the report was changed after it was signed")

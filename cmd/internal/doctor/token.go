@@ -53,6 +53,8 @@ func checkHSM(ctx context.Context, cfg config.Config) Result {
 		return fail(hsmName, err.Error(), "see the check of the PIN")
 	case errors.Is(err, soft.ErrInUse):
 		return inUse(thisHost().lockHolder(path + ".lock"))
+	case errors.Is(err, hsm.ErrTokenNewer):
+		return fail(hsmName, err.Error(), "run the doctor of the release that wrote it")
 	case errors.Is(err, hsm.ErrPIN):
 		return fail(hsmName, "the PIN does not open the token "+path,
 			"give hsm.pin.file the PIN that the token was made with. If it is lost, "+rejoin.Advice)

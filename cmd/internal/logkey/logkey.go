@@ -19,10 +19,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"filippo.io/age"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -81,6 +83,10 @@ func Load(path string) (*Secret, error) {
 		return nil, fmt.Errorf("the log key: %w", err)
 	}
 	defer clear(text)
+	head := text[:min(len(text), len(prefix))] // a string cannot be wiped, so it gets no byte of the key
+	if err := release.CheckMagic(nil, path+" has format", string(head), strings.TrimSpace(prefix)); err != nil {
+		return nil, err
+	}
 	s, ok := parse(text)
 	if !ok {
 		return nil, fmt.Errorf("%s is no log key; a node's machine writes one: conclave log-key --config FILE --out FILE", path)

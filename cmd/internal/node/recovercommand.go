@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -92,6 +93,9 @@ func withSurvivor(cfg config.Config, do func(*survivor) error) (err error) {
 		return fmt.Errorf("the server of this node runs: stop it first (%w)", err)
 	}
 	t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
+	if errors.Is(err, hsm.ErrTokenNewer) {
+		return err
+	}
 	if err != nil {
 		return fmt.Errorf("%w; only this node's token opens its data. Without it, go on with another node, or with a backup (conclave restore)", err)
 	}

@@ -1,0 +1,12 @@
+package compliance
+
+import (
+	"testing"
+
+	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+)
+
+func TestAReportOfANewerRelease(t *testing.T) {
+	_, err := decode([]byte(`{"report": {"format": "conclave compliance report 2"}}`))
+	releasetest.Refused(t, "the report", err, nil)
+}

@@ -1,0 +1,60 @@
+package backup_test
+
+import (
+	"archive/zip"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/vault/backup"
+)
+
+// edited replaces a text in the manifest of a backup.
+func edited(t *testing.T, file []byte, old, with string) []byte {
+	t.Helper()
+	in, err := zip.NewReader(bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var result bytes.Buffer
+	out := zip.NewWriter(&result)
+	for _, member := range in.File {
+		r, err1 := member.Open()
+		w, err2 := out.CreateHeader(&zip.FileHeader{Name: member.Name, Method: zip.Store})
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		content, err1 := io.ReadAll(r)
+		_, err2 = w.Write(bytes.Replace(content, []byte(old), []byte(with), 1))
+		if err := errors.Join(err1, err2, r.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := out.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return result.Bytes()
+}
+
+func TestABackupOfANewerRelease(t *testing.T) {
+	c, whole, m := saved(t)
+	var restrictions bytes.Buffer
+	if _, err := c.Node("n1").Backups.SaveRestrictions(t.Context(), &restrictions, m.Log.Size); err != nil {
+		t.Fatal(err)
+	}
+	level := func(n int) string { return fmt.Sprintf(`"feature_level": %d`, n) }
+	for name, file := range map[string][]byte{"a backup": whole, "a file of restrictions": restrictions.Bytes()} {
+		for what, edit := range map[string][2]string{
+			"a higher layout":                 {`"conclave_backup": 1`, `"conclave_backup": 2`},
+			"a layout with other field types": {`"conclave_backup": 1`, `"conclave_backup": 2, "node": {}`},
+			"a higher feature level":          {level(fsm.FeatureLevel), level(fsm.FeatureLevel + 1)},
+		} {
+			_, err := open(t, edited(t, file, edit[0], edit[1]))
+			releasetest.Refused(t, name+" of "+what, err, backup.ErrBackup)
+		}
+	}
+}
