@@ -17,8 +17,10 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/dev"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
+	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
@@ -66,10 +68,17 @@ func replace(t *testing.T, path, old, with string) {
 	write(t, path, bytes.Replace(content, []byte(old), []byte(with), 1))
 }
 
-// newMachine has a configuration and no data directory.
-func newMachine(t *testing.T) machine {
+// copyMembership writes the copy that a server keeps.
+func (m machine) copyMembership(t *testing.T) {
 	t.Helper()
-	m := machine{t.TempDir()}
+	text, err := os.ReadFile(m.data("membership.json"))
+	must(t, err)
+	write(t, m.data("notes", "membership.json"), store.WithSum(text))
+}
+
+// configure writes a configuration with free ports.
+func (m machine) configure(t *testing.T) {
+	t.Helper()
 	reserved, err := ports.Reserve(2)
 	must(t, err)
 	t.Cleanup(func() { must(t, reserved.Close()) })
@@ -79,13 +88,13 @@ api: {bind: %q}
 cluster: {bind: %q}
 hsm: {type: soft, pin: {file: pin}, soft: {argon2: {passes: 1, memory_kib: 64, threads: 1}}}
 `, reserved.Addrs[0], reserved.Addrs[1]))
-	return m
 }
 
 // initialised has a data directory of this release.
 func initialised(t *testing.T) machine {
 	t.Helper()
-	m := newMachine(t)
+	m := machine{t.TempDir()}
+	m.configure(t)
 	if code, said := run(t, "init", "--config", m.config(), "--out", t.TempDir()); code != 0 {
 		t.Fatalf("init: exit code %d: %s", code, said)
 	}
@@ -187,23 +196,59 @@ func refusedByEveryCommand(t *testing.T, m machine, says ...string) {
 	}
 }
 
-func TestANewerDirectoryIsLeftUntouched(t *testing.T) {
-	copyOf := func(t *testing.T, m machine) {
-		text, err := os.ReadFile(m.data("membership.json"))
-		must(t, err)
-		write(t, m.data("notes", "membership.json"), store.WithSum(text))
+func TestADirectoryOfF15aee9IsLeftUntouched(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, machine){
+		"as that release left it":                      func(*testing.T, machine) {},
+		"after release 1f413370 copied its membership": func(t *testing.T, m machine) { m.copyMembership(t) },
+		"without its membership":                       func(t *testing.T, m machine) { must(t, os.Remove(m.data("membership.json"))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := machine{legacytest.Unpack(t)}
+			m.configure(t)
+			prepare(t, m)
+			refusedByEveryCommand(t, m, "written by release f15aee9", "intact", "conclave help migrate")
+		})
 	}
+}
+
+// TestDamageIsNotTakenForAnotherRelease: a node repairs these, or explains them as damage.
+func TestDamageIsNotTakenForAnotherRelease(t *testing.T) {
+	for name, damage := range map[string]func(*testing.T, machine){
+		"a cut membership": func(t *testing.T, m machine) { write(t, m.data("membership.json"), []byte(`{"format": 3`)) },
+		"a lower format beside an intact copy": func(t *testing.T, m machine) {
+			replace(t, m.data("membership.json"), `"format": 2`, `"format": 1`)
+		},
+		"a higher format in a copy with a wrong checksum": func(t *testing.T, m machine) {
+			replace(t, m.data("notes", "membership.json"), `"format": 2`, `"format": 3`)
+		},
+		"a level with a wrong checksum": func(t *testing.T, m machine) {
+			must(t, datadir.RecordLevel(m.data(), 1))
+			replace(t, m.data("notes", "feature-level"), "1", "9")
+		},
+		"a lower version in a segment": func(t *testing.T, m machine) {
+			write(t, m.data("log", segment.Name(0, 0)), segment.Header("conclave journal 1\n", 0))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := initialised(t)
+			damage(t, m)
+			must(t, datadir.Check(m.data()))
+		})
+	}
+}
+
+func TestANewerDirectoryIsLeftUntouched(t *testing.T) {
 	for name, advance := range map[string]func(*testing.T, machine){
 		"format": func(t *testing.T, m machine) {
 			replace(t, m.data("membership.json"), `"format": 2`, `"format": 3`)
-			copyOf(t, m)
+			m.copyMembership(t)
 		},
 		"format, with a stale copy of the membership": func(t *testing.T, m machine) {
 			replace(t, m.data("membership.json"), `"format": 2`, `"format": 3`)
 		},
 		"format, with only the copy of the membership": func(t *testing.T, m machine) {
 			write(t, m.data("membership.json"), []byte(`{"format": 10, "node": {"name": "n1"}}`))
-			copyOf(t, m)
+			m.copyMembership(t)
 			must(t, os.Remove(m.data("membership.json")))
 		},
 		"feature level": func(t *testing.T, m machine) {

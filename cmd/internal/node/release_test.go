@@ -1,17 +1,22 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/vault/backup"
 )
 
 // TestANodeNotesItsFeatureLevel: the note is how an older release recognises the directory, also as --log of a restore.
@@ -37,4 +42,18 @@ func TestANodeNotesItsFeatureLevel(t *testing.T) {
 		w.start("n1")
 		w.settled()
 	})
+}
+
+func TestARestoreIdentifiesALogOfF15aee9(t *testing.T) {
+	dir := filepath.Join(legacytest.Unpack(t), "n1", "data")
+	before := filesIn(t, dir)
+	for _, log := range []string{dir, filepath.Join(dir, journalDir)} {
+		_, err := openLater(log, backup.Manifest{}, nil)
+		if !errors.Is(err, datadir.ErrOlder) || !strings.Contains(err.Error(), "release f15aee9") {
+			t.Errorf("--log %s: %v", log, err)
+		}
+	}
+	if after := filesIn(t, dir); !maps.Equal(before, after) {
+		t.Errorf("the directory had %v, and has %v", before, after)
+	}
 }
