@@ -1,0 +1,69 @@
+package schema_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// released is the newest feature level that a release has shipped. Its file, and those before it, are never rewritten.
+const released = 1
+
+// TestMessagesAndFilesKeepTheirShape compares the source with testdata/level-N.schema, which lists what level N added.
+func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
+	added := describe(t)
+	for level := 1; level <= released; level++ {
+		lines := read(t, level)
+		if len(lines) == 0 {
+			t.Fatalf("%s is missing or empty", file(level))
+		}
+		for _, line := range lines {
+			if !added[line] {
+				t.Errorf("level %d is released, and this was changed or removed:\n\t%s", level, line)
+			}
+			delete(added, line)
+		}
+	}
+	var got []string
+	for line := range added {
+		got = append(got, line)
+	}
+	slices.Sort(got)
+	const open = released + 1
+	if os.Getenv("UPDATE_SCHEMA") != "" && !t.Failed() {
+		if fsm.FeatureLevel < open {
+			t.Fatalf("level %d is released: raise fsm.FeatureLevel first", fsm.FeatureLevel)
+		}
+		if err := os.WriteFile(file(open), []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := read(t, open)
+	for _, line := range got {
+		if !slices.Contains(want, line) {
+			t.Errorf("this is new:\n\t%s\nCheck it against \"Mixed releases\" in vault/DESIGN.md, then run this test with UPDATE_SCHEMA=1.", line)
+		}
+	}
+	for _, line := range want {
+		if !added[line] {
+			t.Errorf("%s lists what the source no longer has:\n\t%s\nRun this test with UPDATE_SCHEMA=1.", file(open), line)
+		}
+	}
+}
+
+func file(level int) string { return fmt.Sprintf("testdata/level-%d.schema", level) }
+
+func read(t *testing.T, level int) []string {
+	t.Helper()
+	text, err := os.ReadFile(file(level))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		t.Fatal(err)
+	}
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+}
