@@ -143,6 +143,8 @@ type joinRequest struct {
 	Secret  []byte   `cbor:"secret"`
 	Node    fsm.Node `cbor:"node"`
 	Proof   []byte   `cbor:"proof"` // signature over proofOf with the node's identity key: it has the key
+	// Understands is the newest feature level of the node's release. Releases of level 1 do not send it.
+	Understands uint32 `cbor:"understands,omitempty"`
 }
 
 // proofOf is what a new node signs.
@@ -161,7 +163,7 @@ func JoinRequest(t JoinToken, d Description, token hsm.Token) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("signing with the node's identity key: %w", err)
 	}
-	return control.Encode(joinRequest{TokenID: t.ID, Secret: t.Secret, Node: n, Proof: proof})
+	return control.Encode(joinRequest{TokenID: t.ID, Secret: t.Secret, Node: n, Proof: proof, Understands: fsm.FeatureLevel})
 }
 
 // JoinReply takes the answer to a JoinRequest apart.
@@ -182,6 +184,11 @@ func (k *Keeper) admit(ctx context.Context, q joinRequest) (Membership, error) {
 	}
 	if err := k.checkToken(s, q); err != nil {
 		return Membership{}, err
+	}
+	// Such a node would use up its token, become a member, and stop at the first entry that it cannot read.
+	if understands := max(q.Understands, 1); understands < s.FeatureLevel() {
+		return Membership{}, fmt.Errorf("%w: the cluster is at feature level %d, and this node's release understands %d: "+
+			"upgrade this node, and start it again with the same token", control.ErrInvalid, s.FeatureLevel(), understands)
 	}
 	n := q.Node
 	n.JoinedAt = fsm.TimeOf(k.plane.Now())

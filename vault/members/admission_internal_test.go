@@ -180,7 +180,8 @@ func TestJoinRequest(t *testing.T) {
 	if err != nil || !ecdsa.VerifyASN1(public.(*ecdsa.PublicKey), proofOf("token-1", n), got.Proof) {
 		t.Errorf("the proof is no signature with the node's key: %v", err)
 	}
-	if diff := cmp.Diff(joinRequest{TokenID: "token-1", Secret: someToken().Secret, Node: n, Proof: got.Proof}, got); diff != "" {
+	want := joinRequest{TokenID: "token-1", Secret: someToken().Secret, Node: n, Proof: got.Proof, Understands: fsm.FeatureLevel}
+	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
 }
