@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -46,6 +47,8 @@ type caller struct {
 	said  *transcript
 	// secret marks output that is meant to hold a secret.
 	secret bool
+	// program is that of another release; empty: the one under test.
+	program string
 }
 
 // outcome is one call's end.
@@ -94,7 +97,7 @@ func (c caller) run(t testing.TB, args ...string) outcome {
 
 func (c caller) runIn(ctx context.Context, t testing.TB, args ...string) outcome {
 	t.Helper()
-	cmd := exec.CommandContext(ctx, program, args...)
+	cmd := exec.CommandContext(ctx, cmp.Or(c.program, program), args...)
 	cmd.Env, cmd.Dir, cmd.Stdin = c.environ(), c.dir, bytes.NewReader(c.stdin)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

@@ -45,12 +45,18 @@ func own(t *testing.T, seal string, softHSMs ...int) *ownCluster {
 	for _, i := range softHSMs {
 		c.equip(t, c.nodes[i], softHSM(t))
 	}
+	c.form(t)
+	return c
+}
+
+// form takes configured nodes to a cluster that serves.
+func (c *ownCluster) form(t *testing.T) {
+	t.Helper()
 	c.found(t)
 	c.joinRest(t)
 	c.genesis(t)
 	c.unseal(t, "alice", "bob")
 	c.serving(t, 20*time.Second)
-	return c
 }
 
 // unfounded has three configurations and nothing else.

@@ -4,21 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 )
 
 // TestRunbooks plays what operators do on bad days, on one cluster: an upgrade and the way back, a datacenter that burns, a machine that is replaced.
 func TestRunbooks(t *testing.T) {
 	t.Parallel()
-	c := own(t, "")
+	c, old := released(t)
 	c.admin.ok(t, "key", "create", "kept", "--algorithm", "ed25519")
-	c.upgraded(t)
+	c.upgraded(t, old)
 	c.burned(t, c.nodes[0])
 	c.newMachine(t, c.nodes[2])
 	c.signsEverywhere(t)
@@ -40,28 +41,21 @@ func swap(command []string, was, is string) []string {
 	return command
 }
 
-// nextRelease builds the program with one feature level more.
-func nextRelease(t *testing.T) string {
+// released forms a cluster with the program of the latest release, and returns that program too.
+func released(t *testing.T) (*ownCluster, string) {
 	t.Helper()
-	level, err := filepath.Abs("../../fsm/level.go")
+	old, err := releases.Level1.Program(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	source, err := os.ReadFile(level)
-	if err != nil {
-		t.Fatal(err)
+	c := unfounded(t, "")
+	c.admin.program = old
+	for _, n := range c.nodes {
+		n.program = old
 	}
-	raised := strings.Replace(string(source), "FeatureLevel = 1\n", "FeatureLevel = 2\n", 1)
-	if raised == string(source) {
-		t.Fatal("the feature level is not where it was")
-	}
-	path := filepath.Join(t.TempDir(), "conclave")
-	overlay := fmt.Sprintf(`{"Replace": {%q: %q}}`, level, file(t, []byte(raised)))
-	out, err := exec.Command("go", "build", "-overlay", file(t, []byte(overlay)), "-o", path, "github.com/conclave-vault/conclave/cmd/conclave").CombinedOutput()
-	if err != nil {
-		t.Fatalf("the next release: %v\n%s", err, out)
-	}
-	return path
+	c.form(t)
+	c.admin.program = ""
+	return c, old
 }
 
 // install stops a node, and starts it with another program.
@@ -79,17 +73,17 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 }
 
 // upgraded plays the page on upgrades: node by node, once back, and up again; then the level is raised, and the old release stops.
-func (c *ownCluster) upgraded(t *testing.T) {
+func (c *ownCluster) upgraded(t *testing.T, old string) {
 	t.Helper()
-	release, first := nextRelease(t), c.nodes[0]
+	first := c.nodes[0]
 	b := manual(t, "upgrade.md")
 	b.next("health")
 	upgrade := func(n *member) {
-		c.install(t, n, release)
+		c.install(t, n, program)
 		c.signsEverywhere(t)
 	}
 	upgrade(first)
-	c.install(t, first, "") // it does something wrong
+	c.install(t, first, old) // it does something wrong
 	c.signsEverywhere(t)
 	for _, n := range c.nodes {
 		upgrade(n)
@@ -99,7 +93,7 @@ func (c *ownCluster) upgraded(t *testing.T) {
 	b.done()
 
 	c.stop(t, first)
-	first.program = ""
+	first.program = old
 	c.start(t, first)
 	if code, err := c.servers[first.id].ended(30 * time.Second); err != nil || code == 0 {
 		t.Errorf("the old release at the new level: exit %d, %v", code, err)
@@ -107,7 +101,7 @@ func (c *ownCluster) upgraded(t *testing.T) {
 	if log, err := os.ReadFile(filepath.Join(first.dir, "server.log")); err != nil || !strings.Contains(string(log), "upgrade this node") {
 		t.Errorf("the old release at the new level does not say what to do: %v", err)
 	}
-	first.program = release
+	first.program = program
 	c.start(t, first)
 	c.back(t)
 	c.unseal(t, "alice", "bob")
