@@ -21,6 +21,7 @@ type clusterView struct {
 	Serving     int
 	Datacenters []datacenter
 	Warnings    []string
+	Notices     []string
 	Inbox       inbox
 	Ceremonies  []string // that are open
 	Dates       []deadline
@@ -58,6 +59,7 @@ func clusterPage(v *visit) error {
 	}
 	now := time.Now()
 	view := clusterView{StatusReply: s, Serving: serving(s), Datacenters: datacentersOf(s), Warnings: advice.Warnings(s, now), Backup: advice.BackupAge(s.GetNodes(), now)}
+	view.Notices = advice.Notices(s)
 	if s.GetLeaderless() != "" {
 		view.Missing = "there is no leader"
 	} else if err := v.lookAhead(&view); err != nil {

@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -53,7 +52,14 @@ func statusCommand(e *Env) *cobra.Command {
 				for _, w := range warnings {
 					list = append(list, w)
 				}
-				return e.Print(o.with("warnings", list))
+				notices := []any{}
+				for _, notice := range advice.Notices(reply) {
+					notices = append(notices, notice)
+				}
+				return e.Print(o.with("raisable_to", advice.RaisableTo(reply)).with("notices", notices).with("warnings", list))
+			}
+			for _, notice := range advice.Notices(reply) {
+				e.say("%s", notice)
 			}
 			if line := alertsLine(reply.GetAlerts()); line != "" {
 				e.say("%s", line)
@@ -335,45 +341,6 @@ func tellTheft(ctx context.Context, e *Env, c *client.Client, node string) {
 		names = append(names, fmt.Sprintf("and more than these %d: conclave key list", theftNames))
 	}
 	e.say("  %s", strings.Join(names, ", "))
-}
-
-func levelCommand(e *Env) *cobra.Command {
-	c := &cobra.Command{Use: "level", Short: "The cluster's feature level: show it, raise it after an upgrade"}
-	c.AddCommand(levelShow(e), levelRaise(e))
-	return c
-}
-
-func levelShow(e *Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "show", Short: "Show the level in force and the newest that each node understands", Args: cobra.NoArgs,
-		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
-			if err != nil {
-				return err
-			}
-			nodes := []any{}
-			for _, n := range reply.GetNodes() {
-				nodes = append(nodes, object{{"id", n.GetId()}, {"understands", n.GetUnderstands()}, {"version", n.GetVersion()}, {"error", n.GetError()}})
-			}
-			return e.Print(object{{"feature_level", reply.GetFeatureLevel()}, {"nodes", nodes}})
-		}),
-	}
-}
-
-func levelRaise(e *Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "raise LEVEL", Short: "Take the cluster to the next level, once every node runs a release that understands it", Args: cobra.ExactArgs(1),
-		Long: `Upgrade the nodes one by one, and then raise the level: new functions begin to work only then.
-
-Every node must answer and understand the level. There is no way back: an older release cannot read what the new level writes.`,
-		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			level, err := strconv.ParseUint(args[0], 10, 32)
-			if err != nil || level == 0 {
-				return badArgument(fmt.Sprintf("%q is no feature level", args[0]), "conclave level show")
-			}
-			return e.show(c.RaiseFeatureLevel(cmd.Context(), &vaultpb.RaiseFeatureLevelRequest{RequestId: e.flags.requestID, Level: uint32(level)}))
-		}),
-	}
 }
 
 func clockCommand(e *Env) *cobra.Command {

@@ -32,6 +32,7 @@ func Command() *cobra.Command {
 		Long: "Run a cluster of real node processes on loopback, with a master key from three demo custodians. Prints\n" +
 			"\"conclave dev: ready\" on stdout when every node has signed; then load DIR/env.sh (administrator) or DIR/user.env.sh (user demo).\n" +
 			"Whenever it restarts a node it gives the demo shares again, also after \"conclave seal\".\n" +
+			"A cluster that an older release made is raised to the newest feature level.\n" +
 			"All its secrets lie in clear in DIR/dev-secrets: never use such a cluster for anything else.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -63,6 +63,25 @@ func (f *forming) form(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", s.text, err)
 		}
 	}
+	// A cluster that cannot be raised still works at its level, for example when you have joined a node of an older release to it.
+	if err := f.raise(ctx); err != nil {
+		f.say("the feature level was not raised: %v; try again with: conclave level raise", err)
+	}
+	return nil
+}
+
+// raise takes a cluster that an older release made to the newest feature level. All its nodes run this program.
+func (f *forming) raise(ctx context.Context) error {
+	status, err := f.admin.Status(ctx, &vaultpb.StatusRequest{})
+	if err != nil {
+		return err
+	}
+	for level := status.GetFeatureLevel() + 1; level <= fsm.FeatureLevel; level++ {
+		if _, err := f.admin.RaiseFeatureLevel(ctx, &vaultpb.RaiseFeatureLevelRequest{Level: level}); err != nil {
+			return err
+		}
+		f.say("raised the feature level to %d; older releases can no longer start this cluster", level)
+	}
 	return nil
 }
 
