@@ -23,7 +23,10 @@ import (
 const module = "github.com/conclave-vault/conclave/"
 
 // scanned are the packages that make up a node, without its client-facing side. The raft log has its own schema in fsm/testdata.
-var scanned = []string{"./cluster/...", "./vault/...", "./hsm/...", "./cmd/internal/node", "./cmd/internal/backups", "./cmd/internal/logkey"}
+var scanned = []string{
+	"./cluster/...", "./vault/...", "./hsm/...",
+	"./cmd/internal/node", "./cmd/internal/datadir", "./cmd/internal/backups", "./cmd/internal/logkey",
+}
 
 var (
 	// encoders take the value to encode as their first argument.
@@ -193,7 +196,7 @@ func (s schema) constants(pkg *types.Package) {
 		switch {
 		case text && (frozenNames.MatchString(name) || frozenValues.MatchString(constant.StringVal(c.Val()))):
 			s.add(short(pkg), "constant "+c.Val().ExactString())
-		case named != nil && named.Obj().Pkg() == pkg && s.seen[typeName(named)], name == "dataFormat", name == "layout":
+		case named != nil && named.Obj().Pkg() == pkg && s.seen[typeName(named)], name == "Format", name == "layout":
 			s.add(short(pkg), fmt.Sprintf("constant %s = %s", name, c.Val().ExactString()))
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// released is the newest feature level that a release has shipped. Its file, and those before it, are never rewritten.
+// released is the newest feature level that a release has shipped. Its file, and those before it, are never regenerated.
+// When you rename or move a Go declaration, change that name in them by hand, and nothing else.
 const released = 1
 
 // TestMessagesAndFilesKeepTheirShape compares the source with testdata/level-N.schema, which lists what level N added.
