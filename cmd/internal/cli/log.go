@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -218,7 +219,7 @@ func actions() []string {
 
 // checkActions refuses a filter that no event can pass: an empty answer would say that nothing happened.
 func checkActions(wanted []string) error {
-	all := actions()
+	all := append(actions(), legacy.RetiredActions()...)
 	for _, w := range wanted {
 		if slices.Contains(all, w) || strings.HasSuffix(w, ".") && slices.ContainsFunc(all, func(a string) bool { return strings.HasPrefix(a, w) }) {
 			continue

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
@@ -25,6 +26,12 @@ type keptLog struct{ dir, keyFile string }
 func (k *keptLog) flags(c *cobra.Command) {
 	c.Flags().StringVar(&k.dir, "data-dir", "", "read the log in a node's `directory` of an archive, and ask no cluster")
 	c.Flags().StringVar(&k.keyFile, "log-key", "", logKeyHelp)
+	c.PreRunE = func(*cobra.Command, []string) error { // before the flags are required: release f15aee9 has no log key to give
+		if k.dir == "" {
+			return nil
+		}
+		return refuseFormerJournal(k.dir)
+	}
 	c.MarkFlagsRequiredTogether("data-dir", "log-key")
 }
 
@@ -102,6 +109,7 @@ func (k *keptLog) verify(e *Env, cmd *cobra.Command, from, keysFile string) erro
 	if err != nil {
 		return err
 	}
+	trust.Former = legacy.EventLayout()
 	note, err := earlier(e, from)
 	if err != nil {
 		return err

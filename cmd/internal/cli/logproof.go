@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -20,7 +22,7 @@ import (
 )
 
 func logCheckpoint(e *Env) *cobra.Command {
-	var from, out string
+	var from, keys, out string
 	c := &cobra.Command{
 		Use: "checkpoint", Args: cobra.NoArgs,
 		Short: "Print the head of the log, signed by a node (works while sealed); keep it where nobody of the cluster can change it",
@@ -29,7 +31,7 @@ func logCheckpoint(e *Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			reply, _, err := checkpoint(e, cmd, c, note)
+			reply, _, err := checkpoint(e, cmd, c, note, keys)
 			if err != nil {
 				return reportFinding(e, cmd, err)
 			}
@@ -42,6 +44,7 @@ func logCheckpoint(e *Env) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&from, "from", "", "earlier checkpoint in `file`: also prove that the log continues it")
+	c.Flags().StringVar(&keys, "keys", "", keysHelp)
 	c.Flags().StringVar(&out, "out", standardStream, "`file` to write it to")
 	return c
 }
@@ -108,27 +111,34 @@ func logExport(e *Env) *cobra.Command {
 		Use: "export", Args: cobra.NoArgs,
 		Short: "Write the whole log with a signed checkpoint, one JSON object a line, for conclave log verify FILE on any machine",
 		RunE: kept.or(kept.export(e, &out), e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, cp, err := checkpoint(e, cmd, c, "")
-			if err != nil {
-				return err
-			}
-			floor, err := floorOf(reply.GetFloor())
+			reply, _, err := checkpoint(e, cmd, c, "", "")
 			if err != nil {
 				return err
 			}
 			sayFloor(e, reply.GetFloor())
-			return e.stream(out, func(w io.Writer) error {
-				x, err := proof.NewExporterAt(w, reply.GetNote(), cp.Size, reply.GetCertificates(), floor)
-				for err == nil && !x.Done() {
-					err = exportPage(cmd, c, x)
-				}
-				return err
-			})
+			return e.stream(out, func(w io.Writer) error { return writeExport(cmd, c, reply, w) })
 		})),
 	}
 	kept.flags(c)
 	c.Flags().StringVar(&out, "out", standardStream, "`file` to write it to")
 	return c
+}
+
+// writeExport writes the log up to a checkpoint that was verified.
+func writeExport(cmd *cobra.Command, c *client.Client, reply *vaultpb.CheckpointReply, w io.Writer) error {
+	floor, err := floorOf(reply.GetFloor())
+	if err != nil {
+		return err
+	}
+	signed, err := proof.Claimed(reply.GetNote())
+	if err != nil {
+		return err
+	}
+	x, err := proof.NewExporterAt(w, reply.GetNote(), signed.Size, reply.GetCertificates(), floor)
+	for err == nil && !x.Done() {
+		err = exportPage(cmd, c, x)
+	}
+	return err
 }
 
 func exportPage(cmd *cobra.Command, c *client.Client, x *proof.Exporter) error {
@@ -291,8 +301,8 @@ func earlier(e *Env, path string) (string, error) {
 }
 
 // checkpoint asks for a signed checkpoint, verifies it, and that it continues the earlier one in from ("": none).
-func checkpoint(e *Env, cmd *cobra.Command, c *client.Client, from string) (*vaultpb.CheckpointReply, proof.Checkpoint, error) {
-	trust, err := trust(e, "")
+func checkpoint(e *Env, cmd *cobra.Command, c *client.Client, from, keysFile string) (*vaultpb.CheckpointReply, proof.Checkpoint, error) {
+	trust, err := trust(e, keysFile)
 	if err != nil {
 		return nil, proof.Checkpoint{}, err
 	}
@@ -304,7 +314,10 @@ func checkpoint(e *Env, cmd *cobra.Command, c *client.Client, from string) (*vau
 	if err != nil || from == "" {
 		return first, now, err
 	}
-	old, _, err := proof.Open(from, keys)
+	if precedesMigration(cmd.Context(), c, from, now) {
+		return first, now, continuesFormer(e, cmd, c, first, from, trust)
+	}
+	old, _, err := proof.Open(from, slices.Concat(keys, trust.Keys))
 	if err != nil {
 		next := ""
 		if errors.Is(err, proof.ErrSignature) { // the log itself names the keys of nodes that have left
@@ -358,7 +371,7 @@ func verifiedFile(e *Env, path, from, keysFile string, uncounted bool) (proof.Re
 	if err != nil {
 		return proof.Report{}, err
 	}
-	trust.Uncounted = uncounted
+	trust.Uncounted, trust.Former = uncounted, legacy.EventLayout()
 	note, err := earlier(e, from)
 	if err != nil {
 		return proof.Report{}, err
@@ -373,7 +386,11 @@ func verifiedFile(e *Env, path, from, keysFile string, uncounted bool) (proof.Re
 			defer f.Close()
 			in = f
 		}
-		return proof.Verify(in, note, trust)
+		report, err := proof.Verify(in, note, trust)
+		if err != nil && report.Former {
+			err = formerError{err}
+		}
+		return report, err
 	})
 }
 
@@ -387,7 +404,7 @@ func reportFinding(e *Env, cmd *cobra.Command, err error) error {
 	if f.Leaf != nil {
 		leaf = *f.Leaf
 	}
-	return errors.Join(err, e.Print(object{{"ok", false}, {"leaf", leaf}, {"reason", f.Reason}}))
+	return errors.Join(err, e.Print(withRelease(object{{"ok", false}, {"leaf", leaf}, {"reason", f.Reason}}, errors.As(err, new(formerError)))))
 }
 
 func printReport(e *Env, r proof.Report) error {
@@ -405,8 +422,11 @@ func printReport(e *Env, r proof.Report) error {
 	if r.From != 0 {
 		o = append(o, object{{"continues", r.From}}...)
 	}
+	if r.FormerFrom {
+		o = append(o, object{{"continues_release", proof.FormerRelease}}...)
+	}
 	if !r.Last.IsZero() {
 		o = append(o, object{{"last_event", r.Last.UTC()}}...)
 	}
-	return e.Print(append(o, object{{"events", r.Events}}...))
+	return e.Print(withRelease(append(o, object{{"events", r.Events}}...), r.Former))
 }

@@ -53,7 +53,9 @@ cluster's CA (CONCLAVE_CACERT), which vouches for the nodes' certificates in the
 
 With --data-dir and --log-key: verify the log in a node's folder of an archive in the same way, against the newest checkpoint there.
 
-With --from, an earlier checkpoint that you kept: verify too that the log continues it, so that nothing before it was rewritten.`,
+With --from, an earlier checkpoint that you kept: verify too that the log continues it, so that nothing before it was rewritten.
+
+Exports and proofs of release f15aee9 verify too, and so does a migrated log against a checkpoint of that release (conclave help migrate).`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if kept.dir != "" && len(args) == 1 {
 				return badArgument("give either FILE or --data-dir", "")
@@ -65,7 +67,7 @@ With --from, an earlier checkpoint that you kept: verify too that the log contin
 				return verifyFile(e, cmd, args[0], from, keys, uncounted)
 			}
 			return e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-				return verifyOnline(e, cmd, c, allowMissing, from)
+				return verifyOnline(e, cmd, c, allowMissing, from, keys)
 			})(cmd, args)
 		},
 	}
@@ -77,10 +79,10 @@ With --from, an earlier checkpoint that you kept: verify too that the log contin
 	return c
 }
 
-func verifyOnline(e *Env, cmd *cobra.Command, c *client.Client, allowMissing bool, from string) error {
+func verifyOnline(e *Env, cmd *cobra.Command, c *client.Client, allowMissing bool, from, keys string) error {
 	note, err := earlier(e, from)
 	if err == nil && note != "" {
-		_, _, err = checkpoint(e, cmd, c, note)
+		_, _, err = checkpoint(e, cmd, c, note, keys)
 	}
 	if err != nil {
 		return reportFinding(e, cmd, err)

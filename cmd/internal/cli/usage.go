@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/archive"
+	"github.com/conclave-vault/conclave/vault/proof"
 	"github.com/conclave-vault/conclave/vault/segment"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -54,7 +55,7 @@ Refusals are among them: of keys, of other requests, and of connections. With --
 
 Where a node could not record uses, or may have lost some because it was killed, a line with the outcome not-recorded says so.
 
-With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
+With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed, except for those of release f15aee9. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
 		Example: `  conclave usage list --key payments/eu --since 24h
   conclave usage list --actor ada --action sign --since 7d --until 1d
   conclave usage list --result refused
@@ -85,7 +86,7 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 			}
 			list := c.ListUses
 			if dir != "" {
-				if list, err = keptUses(cmd.Context(), c, dir, keyFile, query.GetKey()); err != nil {
+				if list, err = keptUses(cmd.Context(), e, c, dir, keyFile, query.GetKey()); err != nil {
 					return err
 				}
 			}
@@ -171,19 +172,18 @@ func usageFolder(dir string) (string, error) {
 type useLister = func(context.Context, *vaultpb.ListUsesRequest, ...grpc.CallOption) (*vaultpb.ListUsesReply, error)
 
 // keptUses verifies the files of a usage log, and answers from them as a node would. Without a client, keys go by their ids.
-func keptUses(ctx context.Context, c *client.Client, dir, keyFile, key string) (useLister, error) {
-	if keyFile == "" {
+func keptUses(ctx context.Context, e *Env, c *client.Client, dir, keyFile, key string) (useLister, error) {
+	files, err := openUsageFiles(dir, keyFile)
+	switch {
+	case keyFile == "" && files.former == nil:
 		return nil, badArgument("usage logs are encrypted: --data-dir needs --log-key, the key of that node's logs", "conclave help at-rest")
-	}
-	logKey, err := loadLogKey(keyFile)
-	if err != nil {
+	case err != nil:
 		return nil, err
-	}
-	if dir, err = usageFolder(dir); err != nil {
-		return nil, err
+	case files.former != nil:
+		e.say("release %s wrote this usage log; it did not record refusals and reads", proof.FormerRelease)
 	}
 	node := "?" // only the record of a start names it
-	summary, err := usage.Walk(dir, logKey, func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
+	summary, err := files.walk(func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,9 @@ func keptUses(ctx context.Context, c *client.Client, dir, keyFile, key string) (
 		if err != nil {
 			return nil, err
 		}
-		page, err := usage.ReadDir(dir, logKey, usage.Query{From: from, Limit: cmp.Or(int(q.GetPageSize()), maxPage), KeyID: key, KeyName: names[key], Since: f.Since, Filter: f.Filter}, summary.Next)
+		limit := cmp.Or(int(q.GetPageSize()), maxPage)
+		wanted := usage.Query{From: from, Limit: limit, KeyID: key, KeyName: names[key], Since: f.Since, Filter: f.Filter}
+		page, err := files.read(wanted, summary.Next)
 		reply := &vaultpb.ListUsesReply{}
 		for _, r := range page.Entries {
 			reply.Items = append(reply.Items, transport.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }))
@@ -274,7 +276,9 @@ That needs no key, and finds damage. With --log-key each record's seal is verifi
 With --node the log is compared with that node's anchors in the lifecycle log. That finds an end that was cut off, and a forger who has the log key.
 The anchors come from the cluster, or with --log from an export, which is verified first. The last minute may not be anchored yet.
 
-An archive ends before the log does: name the rest with --continued-in, or leave out later anchors with --until. For a machine whose name another has now, use --until too.`,
+An archive ends before the log does: name the rest with --continued-in, or leave out later anchors with --until. For a machine whose name another has now, use --until too.
+
+A log of release f15aee9 has neither seals nor anchors: verify it without --log-key and --node.`,
 		Example: `  conclave usage verify --data-dir data --node n1
   conclave usage verify --data-dir archive --continued-in data --node n1 --log log.jsonl`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -289,23 +293,25 @@ An archive ends before the log does: name the rest with --continued-in, or leave
 }
 
 func verifyUsage(ctx context.Context, e *Env, dir, keyFile string, anchors *anchorCheck) error {
-	dir, err := usageFolder(dir)
+	files, err := openUsageFiles(dir, keyFile)
 	if err != nil {
 		return err
 	}
-	key, err := loadLogKey(keyFile)
-	if err != nil {
-		return err
+	if files.former != nil && anchors.node != "" {
+		return files.lacks("anchors", "--node")
 	}
 	if err := anchors.fetch(ctx, e); err != nil {
 		return err
 	}
-	s, err := usage.Walk(dir, key, nil)
+	s, err := files.walk(nil)
 	if err != nil {
 		return err
 	}
-	end, finding := anchors.judge(usage.Part{Dir: dir, Summary: s}, key)
-	if finding = errors.Join(finding, archive.CheckUses(dir, s)); finding != nil && (end == nil || !e.structured()) {
+	end, finding := anchors.judge(usage.Part{Dir: files.dir, Summary: s}, files.key)
+	if files.former != nil {
+		end = withRelease(object{{"end", "not checked: this release has no anchors; compare next and head with what you have kept"}}, true)
+	}
+	if finding = errors.Join(finding, archive.CheckUses(files.dir, s)); finding != nil && (end == nil || !e.structured()) {
 		return finding
 	}
 	var notes []string

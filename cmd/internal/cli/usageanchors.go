@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -103,6 +104,7 @@ func (a *anchorCheck) fromExport(e *Env, q *vaultpb.ListEventsRequest) error {
 	if err != nil {
 		return err
 	}
+	believed.Former = legacy.EventLayout()
 	believed.Event = func(v fsm.Event) {
 		if at := v.Time.Time(); !at.Before(q.GetSince().AsTime()) && (q.GetUntil() == nil || at.Before(q.GetUntil().AsTime())) {
 			a.take(v)
@@ -115,6 +117,9 @@ func (a *anchorCheck) fromExport(e *Env, q *vaultpb.ListEventsRequest) error {
 		}
 		defer f.Close()
 		report, err := proof.Verify(f, note, believed)
+		if err == nil && report.Former {
+			err = fmt.Errorf("release %s wrote it, and that release has no anchors; use an export of the migrated cluster", proof.FormerRelease)
+		}
 		if err != nil {
 			err = fmt.Errorf("the export %s: %w", a.export, err)
 		}
@@ -146,6 +151,9 @@ func (a *anchorCheck) judge(first usage.Part, key *datakey.Key) (object, error) 
 		dir, err := usageFolder(a.rest)
 		if err != nil {
 			return nil, err
+		}
+		if legacy.UsageLayout(dir) != nil {
+			return nil, usageFiles{dir: dir}.lacks("anchors", "--continued-in")
 		}
 		s, err := usage.Walk(dir, key, nil)
 		if err != nil {

@@ -51,8 +51,11 @@ func issued(leaf []byte) (issue, error) {
 		return issue{}, err
 	}
 	m := issueDetail.FindStringSubmatch(e.Detail)
-	if e.Action != issueAction || m == nil {
+	if e.Action != issueAction {
 		return issue{}, errors.New("the event records no certificate")
+	}
+	if m == nil {
+		return issue{}, errors.New("release f15aee9 issued it, and did not log its key; a renewed certificate gets a new event: conclave pki renew")
 	}
 	ends, err := time.Parse(time.RFC3339, m[3])
 	return issue{e, fsm.Role(m[1]), m[1] + "/" + m[2], m[4], ends}, err
