@@ -110,12 +110,12 @@ func TestOldUsesAreListed(t *testing.T) {
 		KeyID                                                              string `json:"key_id"`
 		Operation, Role, Name, Serial, Action, Principal, Credential, Node string
 	}
-	want := decoded[struct{ Items []use }](o, o.file("said/usage-n1.json")).Items
-	got := decoded[struct{ Items []use }](o, o.succeeds("usage list --data-dir @n1/data -o json")).Items
+	want := decoded[struct{ Items []use }](o, o.file("said/usage-n3.json")).Items
+	got := decoded[struct{ Items []use }](o, o.succeeds("usage list --data-dir @n3/data -o json")).Items
 	var byApp int
 	for i := range want {
 		u := &want[i]
-		u.Action, u.Principal, u.Credential, u.Node = "key."+u.Operation, u.Role+"/"+u.Name, u.Serial, "n1"
+		u.Action, u.Principal, u.Credential, u.Node = "key."+u.Operation, u.Role+"/"+u.Name, u.Serial, "n3"
 		if u.Name == "app" {
 			byApp++
 		}
@@ -123,7 +123,7 @@ func TestOldUsesAreListed(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" || byApp == 0 {
 		t.Errorf("%d uses by app; the list differs:\n%s", byApp, diff)
 	}
-	if got := decoded[struct{ Items []use }](o, o.succeeds("usage list --data-dir @n1/data --actor app -o json")).Items; len(got) != byApp {
+	if got := decoded[struct{ Items []use }](o, o.succeeds("usage list --data-dir @n3/data --actor app -o json")).Items; len(got) != byApp {
 		t.Errorf("%d uses by app, want %d", len(got), byApp)
 	}
 }

@@ -213,7 +213,8 @@ func keptUses(ctx context.Context, e *Env, c *client.Client, dir, keyFile, key s
 		page, err := files.read(wanted, summary.Next)
 		reply := &vaultpb.ListUsesReply{}
 		for _, r := range page.Entries {
-			reply.Items = append(reply.Items, transport.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }))
+			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
+			reply.Items = append(reply.Items, files.withCaller(transport.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))
 		}
 		if !page.Done {
 			reply.NextPageToken = strconv.FormatUint(page.Next, 10)

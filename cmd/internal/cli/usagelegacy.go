@@ -2,9 +2,11 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/proof"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -43,6 +45,15 @@ func (f usageFiles) walk(visit func(usage.Entry) error) (usage.Summary, error) {
 		err = formerError{err}
 	}
 	return s, err
+}
+
+// withCaller fills the role and name of a use of release f15aee9, whose principal is ROLE/NAME instead of a URI.
+func (f usageFiles) withCaller(u *vaultpb.Use) *vaultpb.Use {
+	if f.former != nil {
+		//lint:ignore SA1019 that release printed these fields
+		u.Role, u.Name, _ = strings.Cut(u.GetPrincipal(), "/") //nolint:staticcheck // as above
+	}
+	return u
 }
 
 func (f usageFiles) read(q usage.Query, end uint64) (usage.Page, error) {
