@@ -191,12 +191,22 @@ func (v *visit) prove(view *logView, q *vaultpb.ProveEventsRequest) (err error) 
 		view.fails(errors.New("events are missing among these"))
 	}
 	if earlier.Size > 0 {
-		view.compare(earlier, head, reply.GetCheckpoint().GetConsistency())
+		intact := view.Wrong == ""
+		if view.compare(earlier, head, reply.GetCheckpoint().GetConsistency()); intact && view.Wrong != "" && v.migratedAfter(earlier) {
+			view.Wrong, view.Uncompared = "", "The node says that the earlier checkpoint is of release "+proof.FormerRelease+
+				", which this page cannot compare. The command line can: conclave log verify --from FILE"
+		}
 	}
 	if view.Kept != "" && view.Wrong+view.Uncompared == "" {
 		return v.local.keep(view.Note)
 	}
 	return nil
+}
+
+// migratedAfter reports whether the node says that the cluster was migrated after a checkpoint. A failure to ask counts as no.
+func (v *visit) migratedAfter(earlier proof.Checkpoint) bool {
+	page, err := v.ListEvents(v.ctx(), &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(proof.Migration)}})
+	return err == nil && len(page.GetItems()) > 0 && earlier.Size <= page.GetItems()[0].GetLeaf()
 }
 
 // choose finds the leaves of a filter, the oldest first.
