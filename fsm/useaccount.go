@@ -24,6 +24,17 @@ type UseAccount struct {
 	Blocks []UseBlock `cbor:"2,keyasint,omitempty"`
 }
 
+// UnmarshalCBOR keeps an empty account that was stored, so that a snapshot restores to the digest that it was written with. At feature
+// level 1, an account whose last block was dropped has an empty list and not a nil one, so it is encoded although it holds nothing.
+func (a *UseAccount) UnmarshalCBOR(data []byte) error {
+	type fields UseAccount
+	err := decoding.Unmarshal(data, (*fields)(a))
+	if a.Spent == (Amount{}) && a.Blocks == nil {
+		a.Blocks = []UseBlock{}
+	}
+	return err
+}
+
 // Total is all that counts against the limit.
 func (a UseAccount) Total() Amount {
 	sum := a.Spent
