@@ -129,3 +129,13 @@ func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
 		}
 	}
 }
+
+// KindsAt lists the numbers of the kinds of objects that a snapshot can have at a level.
+func KindsAt(level uint32) (numbers []byte) {
+	for _, k := range kinds {
+		if slices.ContainsFunc(reflect.VisibleFields(k.row), func(f reflect.StructField) bool { return fieldLevel(f) <= level }) {
+			numbers = append(numbers, k.number)
+		}
+	}
+	return numbers
+}

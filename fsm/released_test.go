@@ -1,0 +1,60 @@
+package fsm_test
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// corpora are the transcripts that releases wrote, each with the newest feature level that its release had.
+// See testdata/replay/README.md.
+var corpora = map[string]uint32{"release-1f413370": 1}
+
+func TestReleasedEntriesReplayAsTheyDid(t *testing.T) {
+	for release, level := range corpora {
+		t.Run(release, func(t *testing.T) {
+			all := readTranscript(t, filepath.Join("testdata", release, "entries.cbor.gz"))
+			if compared := replayTranscript(t, all, false); compared != len(all) {
+				t.Errorf("%d of %d transitions are equal", compared, len(all))
+			}
+			checkCorpusIsComplete(t, all, level)
+		})
+	}
+}
+
+// checkCorpusIsComplete checks that a corpus has every command, result code and kind of object of its level.
+func checkCorpusIsComplete(t *testing.T, all []transition, level uint32) {
+	succeeds, codes, kinds := map[fsm.Action]bool{}, map[fsm.Code]bool{}, map[byte]bool{}
+	for _, tr := range all {
+		if tr.Snapshot != nil {
+			for _, r := range records(t, tr.Snapshot) {
+				kinds[r.kind] = true
+			}
+		}
+		if !tr.restores() {
+			codes[tr.Result.Code] = true
+			succeeds[tr.action()] = succeeds[tr.action()] || tr.Result.Code == fsm.CodeOK
+		}
+	}
+	for d := range fsm.Deeds() {
+		succeeded, occurs := succeeds[d.Action]
+		onlyRefused := level == 1 && d.Action == fsm.ActionOf(fsm.RaiseFeatureLevel{}) // that release knew no level to raise to
+		if d.Writes() && d.Level() <= level && (!occurs || !succeeded && !onlyRefused) {
+			t.Errorf("the corpus has no successful entry of %s", d.Action)
+		}
+	}
+	for code := range fsm.CodeUnsupported + 1 {
+		if !codes[code] {
+			t.Errorf("the corpus has no entry with the result %q", code)
+		}
+	}
+	if !codes[fsm.CodeBudget] {
+		t.Errorf("the corpus has no entry with the result %q", fsm.CodeBudget)
+	}
+	for _, kind := range fsm.KindsAt(level) {
+		if !kinds[kind] {
+			t.Errorf("no snapshot in the corpus has an object of kind %d", kind)
+		}
+	}
+}
