@@ -65,6 +65,8 @@ type Cluster struct {
 	HeldForgotten uint64 `cbor:"27,keyasint,omitempty"`
 
 	Floor Floor `cbor:"60,keyasint,omitzero"` // of the lifecycle log
+
+	Migration *Migration `cbor:"61,keyasint,omitempty" level:"2"` // nil, unless release f15aee9 initialised the cluster
 }
 
 // FormerNode is a node that was removed.

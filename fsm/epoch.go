@@ -70,13 +70,16 @@ func (c BeginEpoch) apply(x *execution) error {
 		return err
 	}
 	x.state.now = x.state.now.Add(time.Millisecond) // so every key that is there is older than the epoch
-	before := x.state.cluster.Epoch
+	before, migrates := x.state.cluster.Epoch, x.state.migrates()
 	pending := x.state.Barriers().Pending()
 	x.restrict(clusterSubject)
 	x.emit(Event{
 		Subject: clusterSubject, SubjectID: x.state.cluster.ID, From: fmt.Sprint(before), To: fmt.Sprint(c.Epoch), Reason: c.Reason,
 		Detail: fmt.Sprintf("node=%s base=%d leaves=%d complete=%t restored=%t", c.Roster.Nodes[0].ID, c.Base, c.Size, c.Complete, c.Newcomer != nil),
 	})
+	if migrates {
+		x.recordMigration()
+	}
 	for _, b := range pending {
 		b.settle(x, nil) // no node runs that could act against it
 	}
@@ -84,6 +87,9 @@ func (c BeginEpoch) apply(x *execution) error {
 	c.keepOneNode(x)
 	c.Roster.activate(x)
 	x.state.cluster.Epoch, x.state.cluster.Begun = c.Epoch, &c
+	if migrates { // no entry is lost, so dates and usage limits stay as they are
+		return nil
+	}
 	c.destroyNothing(x)
 	if !c.Complete { // else what an earlier epoch held stays held: custodians speak of the last one
 		x.state.cluster.Hold = &Hold{Index: x.index, Since: x.state.now}

@@ -16,18 +16,28 @@ func RosterHash(r Roster) [32]byte {
 		b = b.text(string(c.Name)).text(c.Recipient).bytes(c.SigningKey)
 	}
 	b = b.uint32(uint32(len(r.Nodes)))
+	legacy := r.Legacy()
 	for _, n := range r.Nodes {
-		b = b.node(n)
+		if legacy { // with fewer fields than any other roster of as many nodes, so the two forms never collide
+			b = b.text(string(n.ID)).bytes(n.ExchangeKey)
+		} else {
+			b = b.node(n)
+		}
 	}
 	b = b.bytes(r.Previous[:])
-	declared := slices.ContainsFunc(r.Custodians, func(c Custodian) bool { return c.Declared != Declaration{} })
-	if r.Dealing != "" || r.Generation != 0 || r.Restart != 0 || r.Exception != "" || declared { // else not: backups have rosters that were signed without these
+	if r.extended() { // else not: backups have rosters that were signed without these
 		b = b.text(string(r.Dealing)).uint32(r.Generation).uint64(uint64(r.Restart)).text(r.Exception)
 		for _, c := range r.Custodians {
 			b = b.text(c.Declared.Person).text(c.Declared.Organisation).text(c.Declared.Superior)
 		}
 	}
 	return sha256.Sum256(b)
+}
+
+// extended reports whether any field is set that the first rosters did not have.
+func (r Roster) extended() bool {
+	declared := slices.ContainsFunc(r.Custodians, func(c Custodian) bool { return c.Declared != Declaration{} })
+	return r.Dealing != "" || r.Generation != 0 || r.Restart != 0 || r.Exception != "" || declared
 }
 
 // Encode returns a roster as the log has it.
@@ -57,7 +67,11 @@ func VerifyRosterChain(chain []Roster) error {
 			before = chain[i-1]
 			need = int(before.Threshold)
 		}
-		if err := verifyLink(r, before, i == 0, need); err != nil {
+		err := validRoster(r, r.Legacy() && before.Legacy()) // only the first ones of a chain can be of release f15aee9
+		if err == nil {
+			err = verifySigned(r, before, i == 0, need)
+		}
+		if err != nil {
 			return fmt.Errorf("%w: version %d: %w", ErrRoster, r.Version, err)
 		}
 	}
@@ -68,6 +82,10 @@ func verifyLink(r, before Roster, genesis bool, need int) error {
 	if err := ValidRoster(r); err != nil {
 		return err
 	}
+	return verifySigned(r, before, genesis, need)
+}
+
+func verifySigned(r, before Roster, genesis bool, need int) error {
 	if genesis {
 		if r.Version != 1 || r.Previous != [32]byte{} {
 			return invalid("a chain begins with version 1, which has no version before")
@@ -118,7 +136,9 @@ func indexOfCustodian(all []Custodian, name CustodianName) int {
 }
 
 // ValidRoster accepts what a roster can be, whoever signs it: its names, keys and numbers.
-func ValidRoster(r Roster) error {
+func ValidRoster(r Roster) error { return validRoster(r, false) }
+
+func validRoster(r Roster, legacy bool) error {
 	if err := ValidClusterID(r.ClusterID); err != nil {
 		return err
 	}
@@ -137,7 +157,7 @@ func ValidRoster(r Roster) error {
 	if err := cmp.Or(validCustodians(r.Custodians), validText("the reason of an exception", r.Exception, maxException)); err != nil {
 		return err
 	}
-	return validRosterNodes(r.Nodes)
+	return validRosterNodes(r.Nodes, legacy)
 }
 
 // validCustodians also refuses one key under two names: two shares in one hand would count as two people.
@@ -166,7 +186,7 @@ func validCustodians(custodians []Custodian) error {
 	return nil
 }
 
-func validRosterNodes(nodes []RosterNode) error {
+func validRosterNodes(nodes []RosterNode, legacy bool) error {
 	seen := make(map[NodeID]bool, len(nodes))
 	for _, n := range nodes {
 		if err := ValidNodeID(string(n.ID)); err != nil {
@@ -175,7 +195,7 @@ func validRosterNodes(nodes []RosterNode) error {
 		if err := validSize("a node's exchange key", n.ExchangeKey, exchangeKeySize, exchangeKeySize); err != nil {
 			return err
 		}
-		if err := validSize("a node's identity key", n.IdentityKey, 1, maxPublicKey); err != nil {
+		if err := validSize("a node's identity key", n.IdentityKey, 1, maxPublicKey); err != nil && !legacy {
 			return err
 		}
 		if seen[n.ID] {
