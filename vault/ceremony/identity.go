@@ -44,7 +44,7 @@ type identityKeys struct {
 type Pin struct {
 	ClusterID string
 	Roster    [32]byte
-	Version   uint32 // of the newest, from 1
+	Version   uint32 // of the newest, from 1; 0 in a file of release f15aee9, which pinned only the first
 	Newest    [32]byte
 	Dealing   fsm.CeremonyID // of the newest
 	Nodes     []fsm.NodeID   // of the newest; none while that is the first
@@ -55,7 +55,7 @@ type Pin struct {
 
 // lacks reports whether a chain ends before the newest roster, or is another one there.
 func (p Pin) lacks(chain []fsm.Roster) bool {
-	return len(chain) < int(p.Version) || fsm.RosterHash(chain[p.Version-1]) != p.Newest
+	return p.Version > 0 && (len(chain) < int(p.Version) || fsm.RosterHash(chain[p.Version-1]) != p.Newest)
 }
 
 func (p Pin) agreed(chain []fsm.Roster) bool {

@@ -183,8 +183,8 @@ type identityText struct {
 type pinText struct {
 	ClusterID string         `json:"cluster_id"`
 	Roster    string         `json:"roster_sha256"`
-	Version   uint32         `json:"newest_version"`
-	Newest    string         `json:"newest_sha256"`
+	Version   uint32         `json:"newest_version,omitempty"`
+	Newest    string         `json:"newest_sha256,omitempty"`
 	Dealing   fsm.CeremonyID `json:"newest_dealing,omitempty"`
 	Nodes     []fsm.NodeID   `json:"newest_nodes,omitempty"`
 	Agreed    string         `json:"agreed_sha256,omitempty"`
@@ -208,7 +208,10 @@ func (i *Identity) encode() ([]byte, error) {
 	}
 	defer clear(t.Seed)
 	for _, p := range i.pins {
-		pin := pinText{ClusterID: p.ClusterID, Roster: hex.EncodeToString(p.Roster[:]), Version: p.Version, Newest: hex.EncodeToString(p.Newest[:]), Dealing: p.Dealing, Nodes: p.Nodes, AgreedOn: p.AgreedOn}
+		pin := pinText{ClusterID: p.ClusterID, Roster: hex.EncodeToString(p.Roster[:]), Dealing: p.Dealing, Nodes: p.Nodes, AgreedOn: p.AgreedOn}
+		if p.Version != 0 {
+			pin.Version, pin.Newest = p.Version, hex.EncodeToString(p.Newest[:])
+		}
 		if p.Agreed != [32]byte{} {
 			pin.Agreed = hex.EncodeToString(p.Agreed[:])
 		}
@@ -287,14 +290,16 @@ func (t identityText) trust(i *Identity) error {
 		if err != nil {
 			return err
 		}
-		newest, err := decodeHash(p.Newest)
-		if err != nil {
-			return err
+		var newest [32]byte
+		if p.Version != 0 { // see Pin.Version
+			if newest, err = decodeHash(p.Newest); err != nil {
+				return err
+			}
 		}
 		if err := i.PinRoster(p.ClusterID, hash); err != nil {
 			return err
 		}
-		if p.Version == 0 || p.Version == 1 && newest != hash {
+		if p.Version == 1 && newest != hash {
 			return fmt.Errorf("%w: the newest roster of cluster %s is none", ErrIdentity, p.ClusterID)
 		}
 		pin := &i.pins[i.pinAt(p.ClusterID)]
