@@ -27,6 +27,7 @@ type door struct {
 	awaitIndex func(context.Context, uint64) error
 	current    func(context.Context) (*fsm.State, error) // the leader's present state
 	known      func(policy.Principal) error              // to this node's own state
+	bind       func(ctx context.Context, serial string, certificate []byte) error
 	log        *slog.Logger
 	denials    *refusal.Log
 	record     *usage.Log // of refusals and reads
@@ -115,6 +116,14 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 		return d.explain(fmt.Errorf("%w: an API token stands where a name belongs", control.ErrInvalid))
 	}
 	r.visitor.settle(ctx, d.current)
+	if r.visitor.unbound != nil {
+		if err := d.bind(ctx, r.visitor.serial, r.visitor.unbound); err != nil {
+			return d.explain(err)
+		}
+		if r.visitor.conn != nil { // it was counted among the unauthenticated connections
+			r.visitor.conn.adopt(r.visitor.who)
+		}
+	}
 	c.use = usage.Call{Door: r.visitor.door, Address: r.visitor.address, RequestID: id, Refused: &c.refused}
 	ctx = usage.WithCall(c, &c.use)
 	if r.method == vaultpb.Logins_Login_FullMethodName || r.method == vaultpb.Logins_GetProvider_FullMethodName || r.method == vaultpb.Issuers_GetPublished_FullMethodName { // they are for strangers, and catch up by themselves

@@ -49,6 +49,9 @@ func (g greeter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo,
 	}
 	v := newVisitor(c.ConnectionState(), conn.RemoteAddr(), g.now)
 	v.vouched(g.state, c.ConnectionState().PeerCertificates)
+	if v.shown && g.state().Unbound(v.serial) {
+		v.unbound = c.ConnectionState().PeerCertificates[0].Raw
+	}
 	if counted {
 		if err := stranger.prove(v); err != nil {
 			g.refused(conn.RemoteAddr(), "handshake", err)

@@ -114,7 +114,7 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg}
 	s.door = &door{
 		node: cfg.Node, awaitIndex: cfg.Vault.Control.AwaitIndex, current: cfg.Vault.Control.Current, known: cfg.Vault.Control.Known,
-		record: cfg.Vault.Uses.Log(), log: cfg.Logger, denials: refusal.NewRequests(cfg.Logger, "api"),
+		record: cfg.Vault.Uses.Log(), log: cfg.Logger, denials: refusal.NewRequests(cfg.Logger, "api"), bind: cfg.Vault.Members.Bind,
 	}
 	s.refusals = refusal.New(cfg.Logger, "api")
 	s.refusals.Also = func(remote net.Addr, purpose string, err error) {
