@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/dev"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
+	"github.com/conclave-vault/conclave/cmd/internal/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/report"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
@@ -41,7 +42,7 @@ func run() int {
 			all := []*cobra.Command{
 				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), node.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), token.Command(env, node.Running), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
-				doctor.Command(env), backups.Command(env),
+				doctor.Command(env), backups.Command(env), migrate.Command(env),
 				report.Command(env, compliance.Commands(env)...),
 			}
 			if more != nil {

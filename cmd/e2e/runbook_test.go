@@ -77,7 +77,7 @@ func says(t *testing.T, page, begins string, changed ...string) []string {
 func TestEveryPageIsPlayed(t *testing.T) {
 	t.Parallel()
 	var tests []byte
-	for _, pattern := range []string{"*_test.go", "compose/*_test.go", "../../interop/*/*_test.go"} {
+	for _, pattern := range []string{"*_test.go", "compose/*_test.go", "migrate/*_test.go", "../../interop/*/*_test.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %v", pattern, err)

@@ -151,6 +151,8 @@ func (r Request) check() error {
 		return errors.New("it carries signatures")
 	case (r.Generation != 0) != (r.Begin.Newcomer != nil):
 		return errors.New("it asks for shares to go on with what is on a disk, or for none to open a backup")
+	case r.Migrates() && (r.Generation == 0 || !r.Begin.Complete):
+		return errors.New("it is for a cluster of release f15aee9, and is not a migration")
 	case r.Rehearsal && r.Generation == 0:
 		return errors.New("only a backup is rehearsed")
 	}
@@ -170,6 +172,9 @@ func (r Request) Timely(now time.Time) error {
 
 // Roster is the one whose custodians decide.
 func (r Request) Roster() fsm.Roster { return r.Chain[len(r.Chain)-1] }
+
+// Migrates reports whether the request is that of conclave migrate.
+func (r Request) Migrates() bool { return r.Roster().Legacy() }
 
 // Known is the chain of rosters up to the newest that the machine knows.
 func (r Request) Known() []fsm.Roster { return slices.Concat(r.Chain, r.Since) }
@@ -203,6 +208,16 @@ func (r Request) Describe() string {
 		say("with", "a backup, up to entry %d of %s", r.Begin.Base, r.Until)
 		say("begins", "nothing: no epoch, and no key is used. The cluster runs on as it is")
 		say("your share", "goes to this machine alone. With enough of them whoever controls it can take the master and every private key in the backup. The program itself wipes them at the end")
+		say("until", "%s", r.Begin.Expires)
+		say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
+		return out.String()
+	}
+	if r.Migrates() {
+		fmt.Fprintf(&out, "Cluster %s is to move from release f15aee9 to this one, on the new node %s\n", r.Roster().ClusterID, r.Node().ID)
+		say("with", "one former node's data, up to entry %d of %s", r.Begin.Base, r.Until)
+		say("given up", "%s: the former nodes must be stopped, and stay stopped", strings.Join(texts(r.GivenUp()), ", "))
+		say("keys", "can be used at once: you confirm that nothing was revoked since")
+		say("your share", "goes to the new node alone, which opens every key once to check it")
 		say("until", "%s", r.Begin.Expires)
 		say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 		return out.String()

@@ -18,7 +18,7 @@ var groups = []struct{ title, commands string }{
 	{"Keys", "key class ca sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp usage apply export bulk incident lockdown"},
 	{"People and rights", "login logout factor provider grant deny grants roles group review can-i who-can why approval request report"},
 	{"Cluster", "status alerts console node log watch pki token agent kms-plugin p11 backup seal unseal ceremony custodian rehearse level clock actions"},
-	{"On a node's machine", "dev init server health doctor hsm log-key recover restore"},
+	{"On a node's machine", "dev init server health doctor hsm log-key recover restore migrate"},
 }
 
 // addHelp gives every command a help that fits the terminal.

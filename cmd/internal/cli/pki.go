@@ -432,12 +432,18 @@ func authorityObject(r *vaultpb.AuthorityReply) object {
 
 func pkiReplaceAuthority(e *Env) *cobra.Command {
 	req := &vaultpb.ReplaceAuthorityRequest{}
+	var force bool
 	c := &cobra.Command{
 		Use: "rotate-authority --reason TEXT", Short: "Have clients know the nodes by a new authority", Args: cobra.NoArgs,
 		Long: `Makes a new key in the vault, for which the present authority vouches, and has every node's certificate signed by it. No connection ends, and clients that
 know only the former authority keep working until its certificate expires. After a theft that is too long: whoever had an unsealed node can have made certificates by the former authority. Bring the
 new one to every client then: conclave pki authority --out ca.crt`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if !force {
+				if err := canVouch(cmd.Context(), c); err != nil {
+					return err
+				}
+			}
 			req.RequestId = e.flags.requestID
 			reply, err := c.ReplaceAuthority(cmd.Context(), req)
 			if err != nil {
@@ -450,5 +456,19 @@ new one to every client then: conclave pki authority --out ca.crt`,
 		}),
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	c.Flags().BoolVar(&force, "force", false, "also replace the CA of a migrated cluster, although every client then needs the new ca.crt")
 	return c
+}
+
+// canVouch refuses to replace a CA whose certificate allows no intermediate, as that of release f15aee9: clients would reject the next.
+func canVouch(ctx context.Context, c *client.Client) error {
+	present, err := c.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
+	if err != nil {
+		return err
+	}
+	if ca, err := x509.ParseCertificate(present.GetCertificate()); err != nil || !ca.MaxPathLenZero {
+		return nil
+	}
+	return errors.New("the present CA came from release f15aee9 and cannot vouch for a new one: no client could connect until it has " +
+		"the new ca.crt from a node's data directory. If you are ready for that, add --force")
 }

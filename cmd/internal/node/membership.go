@@ -51,6 +51,7 @@ type restoring struct{}
 
 func (restoring) Error() string {
 	return "this machine is to bring a cluster back, and waits for its custodians' answers: conclave restore BACKUP --config FILE --answer FILE …, with the same --log as before. " +
+		"If the request was that of conclave migrate, give the answers to that command. " +
 		"To use the machine for something else, move its data directory aside: the answers open only with the token there"
 }
 

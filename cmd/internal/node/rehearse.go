@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -96,7 +98,7 @@ const tellEvery = 10 * time.Second
 
 // tryKeys opens every version that the backup has material of. In the middle of a rotation some are under the former master.
 func (r *restoration) tryKeys(ctx context.Context, state *fsm.State, master *hsm.Master, done *rehearsed) error {
-	if err := r.tryUnder(ctx, state, master, done); err != nil || state.Rotation().Left(state) == 0 {
+	if err := tryUnder(ctx, r.token, state, master, done, r.w); err != nil || state.Rotation().Left(state) == 0 {
 		return err
 	}
 	former, err := ceremony.OpenFormer(master, state.Rotation().Former)
@@ -105,12 +107,12 @@ func (r *restoration) tryKeys(ctx context.Context, state *fsm.State, master *hsm
 	}
 	defer former.Wipe()
 	done.Keys = 0
-	return r.tryUnder(ctx, state, former, done)
+	return tryUnder(ctx, r.token, state, former, done, r.w)
 }
 
-func (r *restoration) tryUnder(ctx context.Context, state *fsm.State, master *hsm.Master, done *rehearsed) error {
+func tryUnder(ctx context.Context, t token.Token, state *fsm.State, master *hsm.Master, done *rehearsed, w io.Writer) error {
 	const atOnce = 1000
-	if err := r.token.ImportMaster(ctx, master, nil); err != nil {
+	if err := t.ImportMaster(ctx, master, nil); err != nil {
 		return err
 	}
 	all, told := state.CountKeys().Living, time.Now()
@@ -124,7 +126,7 @@ func (r *restoration) tryUnder(ctx context.Context, state *fsm.State, master *hs
 				if len(v.Blob) == 0 || v.Generation%2 != master.Generation%2 {
 					continue // destroyed, or for the other master
 				}
-				err := guard.Opens(ctx, guard.KeysOf(r.token), guard.Wrapped(r.saved.Cluster, k, v))
+				err := guard.Opens(ctx, guard.KeysOf(t), guard.Wrapped(state.ClusterID(), k, v))
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
@@ -136,7 +138,7 @@ func (r *restoration) tryUnder(ctx context.Context, state *fsm.State, master *hs
 			}
 			if done.Keys++; time.Since(told) >= tellEvery {
 				told = time.Now()
-				say(r.w, "%d of %d keys", done.Keys, all)
+				say(w, "%d of %d keys", done.Keys, all)
 			}
 		}
 		after = keys[len(keys)-1].Name

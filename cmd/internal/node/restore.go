@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -22,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/backup"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -124,11 +126,7 @@ type restoration struct {
 }
 
 func openRestoration(cfg config.Config, path string, logs []string, w io.Writer, logKeys ...*datakey.Key) (_ *restoration, err error) {
-	if _, err := LoadMembership(cfg.DataDir); !errors.Is(err, ErrNoCluster) && !halfRestored(cfg.DataDir) {
-		return nil, errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: keep it, "+
-			"and either give data_dir a new path, or go on with what is there (conclave recover)", cfg.DataDir), err)
-	}
-	if err := mayBegin(cfg); err != nil {
+	if err := mayReceive(cfg); err != nil {
 		return nil, err
 	}
 	r := &restoration{cfg: cfg, w: w}
@@ -154,6 +152,21 @@ func openRestoration(cfg config.Config, path string, logs []string, w io.Writer,
 		l.path = log
 		r.later = append(r.later, l)
 	}
+	r.token, err = newToken(cfg, w)
+	return r, err
+}
+
+// mayReceive refuses a node on which a cluster from elsewhere cannot begin.
+func mayReceive(cfg config.Config) error {
+	if _, err := LoadMembership(cfg.DataDir); !errors.Is(err, ErrNoCluster) && !halfRestored(cfg.DataDir) {
+		return errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: keep it, "+
+			"and either give data_dir a new path, or go on with what is there (conclave recover)", cfg.DataDir), err)
+	}
+	return mayBegin(cfg)
+}
+
+// newToken opens the token of a node that belongs to no cluster yet, and makes it and its PIN if they are missing.
+func newToken(cfg config.Config, w io.Writer) (token.Token, error) {
 	made, err := token.MakePIN(cfg)
 	if err != nil {
 		return nil, err
@@ -161,8 +174,19 @@ func openRestoration(cfg config.Config, path string, logs []string, w io.Writer,
 	if made {
 		say(w, "%s", token.MadePIN(cfg))
 	}
-	r.token, err = token.OpenOrCreate(cfg, slog.New(slog.DiscardHandler))
-	return r, err
+	return token.OpenOrCreate(cfg, slog.New(slog.DiscardHandler))
+}
+
+// emptySurvivor is such a node, without what an earlier try left.
+func emptySurvivor(cfg config.Config, t hsm.Token) (*survivor, error) {
+	for _, name := range []string{journalDir, clusterDir, notesDir, eventsFile} {
+		if err := os.RemoveAll(filepath.Join(cfg.DataDir, name)); err != nil {
+			return nil, err
+		}
+	}
+	s := &survivor{dir: cfg.DataDir, self: describe(cfg).ID, token: t, storage: raftStorage(cfg)}
+	s.storage.Bootstrap = true // there is nothing yet
+	return s, nil
 }
 
 // withRestrictions adds the file with what was revoked after a backup that a node has saved beside it: whoever forgets it gives those rights back.
@@ -303,13 +327,10 @@ func (r *restoration) restore(files []string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{journalDir, clusterDir, notesDir, eventsFile} {
-		if err := os.RemoveAll(filepath.Join(r.cfg.DataDir, name)); err != nil {
-			return err
-		}
+	s, err := emptySurvivor(r.cfg, r.token)
+	if err != nil {
+		return err
 	}
-	s := &survivor{dir: r.cfg.DataDir, self: describe(r.cfg).ID, token: r.token, storage: raftStorage(r.cfg)}
-	s.storage.Bootstrap = true // there is nothing yet
 	if err := errors.Join(r.fill(s, content, signed, key), s.close()); err != nil {
 		return err
 	}
@@ -349,7 +370,7 @@ func (r *restoration) fill(s *survivor, content *backup.Content, signed fsm.Begi
 			return err
 		}
 	}
-	if err := putLog(s.journal, state.Cluster().Floor, content); err != nil {
+	if err := putLog(s.journal, state.Cluster().Floor, content.Events()); err != nil {
 		return err
 	}
 	index := max(state.Applied()+1, s.remains.Next())
@@ -363,8 +384,8 @@ func (r *restoration) fill(s *survivor, content *backup.Content, signed fsm.Begi
 	return s.install()
 }
 
-// putLog puts the backup's lifecycle log on this disk.
-func putLog(j *journal.Journal, floor fsm.Floor, content *backup.Content) error {
+// putLog puts a lifecycle log on this disk.
+func putLog(j *journal.Journal, floor fsm.Floor, from iter.Seq2[[]byte, error]) error {
 	const atOnce = 1024
 	if err := j.Raise(floor.Leaf, floor.Frontier); err != nil {
 		return err
@@ -376,7 +397,7 @@ func putLog(j *journal.Journal, floor fsm.Floor, content *backup.Content) error 
 		leaf, events = leaf+uint64(len(events)), events[:0]
 		return err
 	}
-	for event, err := range content.Events() {
+	for event, err := range from {
 		if err != nil {
 			return err
 		}
