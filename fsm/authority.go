@@ -116,7 +116,7 @@ const certifiedKey = " key="
 func (e Event) CertifiedKey() (node NodeID, key []byte, ok bool) {
 	node, ok = cutNode(e.Subject)
 	_, text, named := strings.Cut(e.Detail, certifiedKey)
-	if !ok || !named || e.Action != ActionOf(CertifyNode{}) {
+	if !ok || !named || e.Action != ActionOf(CertifyNode{}) && e.Action != ActionMigrate {
 		return "", nil, false
 	}
 	key, err := base64.StdEncoding.DecodeString(text)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/base64"
 	"fmt"
 	"slices"
 )
@@ -125,11 +126,19 @@ func (s *State) migrates() bool {
 	return r.Legacy()
 }
 
-// recordMigration ties the lifecycle log to the checkpoints and proofs of the former one.
+// ActionMigrate is the action of the events that record a migration.
+const ActionMigrate Action = "cluster.migrate"
+
+// recordMigration ties the lifecycle log to the checkpoints and proofs of the former one. It names the former nodes' identity keys,
+// which that release did not log: their checkpoints verify by them. See Event.CertifiedKey.
 func (x *execution) recordMigration() {
 	m := x.state.cluster.Migration
 	x.emit(Event{
-		Action: "cluster.migrate", Subject: clusterSubject, SubjectID: x.state.cluster.ID,
+		Action: ActionMigrate, Subject: clusterSubject, SubjectID: x.state.cluster.ID,
 		Detail: fmt.Sprintf("release=f15aee9 leaves=%d root=%x", m.Size, m.Root),
 	})
+	for _, n := range x.state.nodes.Values() {
+		key := base64.StdEncoding.EncodeToString(n.IdentityKey)
+		x.emit(Event{Action: ActionMigrate, Subject: nodeSubject(n.ID), Detail: "release=f15aee9" + certifiedKey + key})
+	}
 }

@@ -113,6 +113,13 @@ func migrated(t *testing.T, clientCA []byte) (*fsm.Machine, []fsm.Event) {
 	return m, events
 }
 
+func TestAMigrationNamesTheFormerNodesKeys(t *testing.T) {
+	_, events := migrated(t, nil)
+	if id, key, ok := events[2].CertifiedKey(); !ok || id != "old" || string(key) != string(node("old").IdentityKey) {
+		t.Errorf("the third event is %+v", events[2])
+	}
+}
+
 // TestAMigrationLosesNothing: unlike a restore, it keeps the dates of destructions and what is left of limits.
 func TestAMigrationLosesNothing(t *testing.T) {
 	m, events := migrated(t, nil)

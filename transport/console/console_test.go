@@ -433,6 +433,22 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 	ada.post("request", "id", ids["dear"], "do", "withdraw").says("withdrawn").get("requests?all=on").says("Ended", "key.destroy dear")
 }
 
+func TestACheckpointFromBeforeAMigrationIsNamed(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	lines := strings.Split(must(c.Client(nil).GetCheckpoint(t.Context(), &vaultpb.GetCheckpointRequest{})).GetNote(), "\n")
+	v, _, _ := locally(t, c, c.AdminCertificate)
+	c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if _, lists := req.(*vaultpb.ListEventsRequest); lists {
+			return &vaultpb.EventList{Items: []*vaultpb.Event{{Leaf: 3, Action: string(fsm.ActionMigrate)}}}, nil
+		}
+		return handle(ctx, req)
+	})
+	for size, says := range map[string]string{"3": "is of release f15aee9", "4": "does not continue"} {
+		lines[1] = size
+		v.get("log?earlier="+url.QueryEscape(strings.Join(lines, "\n"))).says(says, "!It continues")
+	}
+}
+
 func TestALogThatLiesDoesNotVerify(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	fill(c, 40)

@@ -205,7 +205,7 @@ func (v *visit) prove(view *logView, q *vaultpb.ProveEventsRequest) (err error) 
 
 // migratedAfter reports whether the node says that the cluster was migrated after a checkpoint. A failure to ask counts as no.
 func (v *visit) migratedAfter(earlier proof.Checkpoint) bool {
-	page, err := v.ListEvents(v.ctx(), &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(proof.Migration)}})
+	page, err := v.ListEvents(v.ctx(), &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(fsm.ActionMigrate)}})
 	return err == nil && len(page.GetItems()) > 0 && earlier.Size <= page.GetItems()[0].GetLeaf()
 }
 

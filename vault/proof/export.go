@@ -199,7 +199,7 @@ func (rep *Report) export(in *lines, from string, floor Floor, keys Keys, trust 
 		tree.add(0, hash)
 		raised, _ := e.RaisedFloor()
 		agreed = max(agreed, raised)
-		if e.Action == Migration {
+		if e.Action == fsm.ActionMigrate {
 			migrated = leaf
 		}
 	}

@@ -220,7 +220,7 @@ func (m *migration) checkHistory() {
 	if len(m.page.commands) > 0 {
 		m.t.Errorf("the page has more commands: %q", m.page.commands)
 	}
-	m.next.ok(`conclave log verify; conclave log verify old/said/log.jsonl --from old/said/middle.note
+	m.next.ok(`conclave log verify --from old/said/middle.note; conclave log verify old/said/log.jsonl --from old/said/middle.note
 		conclave log verify old/said/history/early_orders.proof.jsonl; conclave usage verify --data-dir old/n2/data
 		conclave log prove early/orders --out proof.jsonl; conclave log verify proof.jsonl`)
 	const events = ` | jq -c '.items[] | [.leaf, .time, .actor, .action, .reason]'`

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/proof"
@@ -47,7 +48,7 @@ func precedesMigration(ctx context.Context, c *client.Client, note string, now p
 	if err != nil || claimed.Cluster != now.Cluster {
 		return false
 	}
-	query := &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(proof.Migration)}}
+	query := &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(fsm.ActionMigrate)}}
 	for page, err := range client.Pages(ctx, c.ListEvents, query, func(q *vaultpb.ListEventsRequest, token string) { q.PageToken = token }) {
 		if events := page.GetItems(); err != nil || len(events) > 0 {
 			return err == nil && claimed.Size <= events[0].GetLeaf()

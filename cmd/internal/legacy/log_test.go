@@ -259,7 +259,7 @@ func TestAMigratedLogContinuesOldCheckpoints(t *testing.T) {
 	oldKeys, err := proof.ParseKeys(h.file("said/log.keys"))
 	h.ok(err)
 	migrated := append(h.events(),
-		fsm.Event{Action: proof.Migration, Subject: "cluster"},
+		fsm.Event{Action: fsm.ActionMigrate, Subject: "cluster"},
 		fsm.Event{Action: fsm.ActionOf(fsm.RaiseFloor{}), Subject: "cluster", To: "16", Detail: "epoch=1"})
 	verify := func(events []fsm.Event, floor int, note string, keys proof.Keys) (proof.Report, error) {
 		export, key := h.export(events, floor)
