@@ -13,7 +13,8 @@ import (
 // FormerRelease wrote exports, proofs and checkpoints in today's forms, but with another layout of events under the same version number.
 const FormerRelease = "f15aee9"
 
-// ErrFormer is returned for a file of FormerRelease by a verification that was not given its Layout. It says nothing about the file's integrity.
+// ErrFormer is returned for a file of FormerRelease by a verification that was not given its Layout. It says nothing about the
+// file's integrity.
 var ErrFormer = errors.New("the file was written by release " + FormerRelease + ", and this command cannot use it; " +
 	"conclave log verify FILE verifies it, and after conclave migrate the same events are in the output of conclave log export")
 

@@ -57,8 +57,8 @@ func precedesMigration(ctx context.Context, c *client.Client, note string, now p
 	return false
 }
 
-// continuesFormer verifies that the log of a checkpoint continues a checkpoint of release f15aee9. No consistency proof can show that, because
-// the two trees have different leaves, so it verifies an export as it arrives.
+// continuesFormer verifies that the log of a checkpoint continues a checkpoint of release f15aee9. No consistency proof can show
+// that, because the two trees have different leaves, so it verifies an export as it arrives.
 func continuesFormer(e *Env, cmd *cobra.Command, c *client.Client, now *vaultpb.CheckpointReply, from string, trust proof.Trust) error {
 	r, w := io.Pipe()
 	exported := make(chan error, 1)

@@ -404,7 +404,8 @@ func reportFinding(e *Env, cmd *cobra.Command, err error) error {
 	if f.Leaf != nil {
 		leaf = *f.Leaf
 	}
-	return errors.Join(err, e.Print(withRelease(object{{"ok", false}, {"leaf", leaf}, {"reason", f.Reason}}, errors.As(err, new(formerError)))))
+	found := object{{"ok", false}, {"leaf", leaf}, {"reason", f.Reason}}
+	return errors.Join(err, e.Print(withRelease(found, errors.As(err, new(formerError)))))
 }
 
 func printReport(e *Env, r proof.Report) error {

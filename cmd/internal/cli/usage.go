@@ -55,7 +55,9 @@ Refusals are among them: of keys, of other requests, and of connections. With --
 
 Where a node could not record uses, or may have lost some because it was killed, a line with the outcome not-recorded says so.
 
-With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed, except for those of release f15aee9. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
+The files of release f15aee9 are listed with --data-dir alone: they are not encrypted.
+
+With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
 		Example: `  conclave usage list --key payments/eu --since 24h
   conclave usage list --actor ada --action sign --since 7d --until 1d
   conclave usage list --result refused
@@ -277,9 +279,9 @@ That needs no key, and finds damage. With --log-key each record's seal is verifi
 With --node the log is compared with that node's anchors in the lifecycle log. That finds an end that was cut off, and a forger who has the log key.
 The anchors come from the cluster, or with --log from an export, which is verified first. The last minute may not be anchored yet.
 
-An archive ends before the log does: name the rest with --continued-in, or leave out later anchors with --until. For a machine whose name another has now, use --until too.
+A log of release f15aee9 has neither seals nor anchors: verify it without --log-key and --node.
 
-A log of release f15aee9 has neither seals nor anchors: verify it without --log-key and --node.`,
+An archive ends before the log does: name the rest with --continued-in, or leave out later anchors with --until. For a machine whose name another has now, use --until too.`,
 		Example: `  conclave usage verify --data-dir data --node n1
   conclave usage verify --data-dir archive --continued-in data --node n1 --log log.jsonl`,
 		RunE: func(cmd *cobra.Command, _ []string) error {

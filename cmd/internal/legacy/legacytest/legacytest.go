@@ -1,4 +1,5 @@
-// Package legacytest gives tests a cluster that release f15aee9 wrote. cmd/e2e/migrate/testdata/fill.sh made it, and it is never made again.
+// Package legacytest gives tests a cluster that release f15aee9 wrote. cmd/e2e/migrate/testdata/fill.sh made it, and it is never
+// made again.
 //
 // Its client certificates expire 398 days after it was made, and its scheduled destructions are due after ten years. A test that depends on
 // either must set its clock.
