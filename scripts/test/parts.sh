@@ -236,10 +236,11 @@ part_modules() {
 
 # part_product NAME runs a row of products.sh.
 part_product() {
-  local found run=. skip=()
-  set -f # the entries of packages hold patterns
-  install_packages ${row[$1.install]:-}
-  unpack_packages ${row[$1.unpack]:-}
+  local found run=. skip=() install unpack
+  read -ra install <<<"${row[$1.install]:-}" # unlike word splitting, this leaves their patterns alone
+  read -ra unpack <<<"${row[$1.unpack]:-}"
+  install_packages "${install[@]}"
+  unpack_packages "${unpack[@]}"
   if [ -n "${row[$1.containers]:-}" ] && { ! found=$(engine) || [ "$(id -u)" -ne 0 ]; }; then
     skip=(${row[$1.containers]})
     echo "${skip[*]}: NOT RUN"
