@@ -66,7 +66,8 @@ func (t *Token) requireNodeKeys(w p11.SessionHandle) (map[string]p11.ObjectHandl
 		return nil, fmt.Errorf("the token with serial %s: %w", t.info.Serial, ErrNoKeys)
 	case len(found) != len(nodeKeySearches()):
 		return nil, fmt.Errorf("%w: %d of the %d objects of the node's keys are there. Initialise the token again only if "+
-			"its creation was interrupted and no node has used it: otherwise the node's data opens with no other token", hsm.ErrTokenDamaged, len(found), len(nodeKeySearches()))
+			"its creation was interrupted and no node has used it: otherwise the node's data opens with no other token",
+			hsm.ErrTokenDamaged, len(found), len(nodeKeySearches()))
 	}
 	return found, nil
 }
