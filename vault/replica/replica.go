@@ -78,8 +78,7 @@ func (r *Replica) Differ(why error) {
 // otherBuild is the innocent cause of a differing history. Replay is frozen only between releases, and nothing in the data says which
 // build wrote it.
 const otherBuild = "It is also possible that nothing is wrong with the data, and an unreleased build that replays the log differently " +
-	"wrote it. In that case start that build again, save a backup with it, and restore the backup with this release " +
-	"(conclave help disk-damaged). "
+	"wrote it. In that case stop the nodes, copy their data directories, and see: conclave help disk-damaged. "
 
 func (r *Replica) alarm(err error) {
 	if r.differs.CompareAndSwap(nil, &err) {
