@@ -27,7 +27,8 @@ type document = map[string]any
 
 // listings show what the load does not change.
 var listings = []string{
-	"key list --prefix kept", "class get guarded", "grants list", "group list", "request list", "pki list", "token list", "ca certificates pki/servers",
+	"key list --prefix kept", "class get guarded", "grants list", "group list", "request list",
+	"pki list", "token list", "ca certificates pki/servers",
 }
 
 // states names a key for each state that can be reached without waiting for a day.
