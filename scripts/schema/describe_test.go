@@ -265,6 +265,7 @@ func (s schema) fieldsOf(structure *types.Struct) (all []string) {
 		if tag == "-" || (tag == "" && !field.Exported() && !field.Embedded()) {
 			continue
 		}
+		tag = strings.Replace(tag, ",omitempty", "", 1) // a reader gets the zero value either way
 		if tag == "" || tag[0] == ',' {
 			tag = field.Name() + tag
 		}
