@@ -58,6 +58,8 @@ type nodeStatus struct {
 	Lease       bool   `json:"lease"`
 	Term        uint64 `json:"term"`
 	Error       string `json:"error"`
+
+	RestartKeepers []string `json:"restart_keepers"`
 }
 
 func (c *cluster) status(t testing.TB) statusDocument {

@@ -61,6 +61,14 @@ func released(t *testing.T) (*ownCluster, string) {
 // install stops a node, and starts it with another program.
 func (c *ownCluster) install(t *testing.T, n *member, release string) {
 	t.Helper()
+	eventually(t, 30*time.Second, "the others hold its restart key", func() error {
+		for _, is := range c.status(t).Nodes {
+			if is.ID == n.id && len(is.RestartKeepers) == len(c.nodes)-1 {
+				return nil
+			}
+		}
+		return errors.New("they do not")
+	})
 	c.stop(t, n)
 	n.program = release
 	c.start(t, n)
