@@ -33,7 +33,12 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // whatever does not end at the first signal, the second one ends
-	return cli.Run(ctx, cli.Deps{
+	return cli.Run(ctx, deps(), os.Args[1:])
+}
+
+// deps gives the command line the process's streams and environment, and the commands of all other packages.
+func deps() cli.Deps {
+	return cli.Deps{
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
 		Custodian: func(env *cli.Env, c *cobra.Command) func() (string, crypto.Signer, func(), error) {
 			return custody.Approver(env, c)
@@ -50,5 +55,5 @@ func run() int {
 			}
 			return all
 		},
-	}, os.Args[1:])
+	}
 }
