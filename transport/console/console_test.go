@@ -135,8 +135,10 @@ func as(c *transporttest.Cluster, who tls.Certificate) *client.Client {
 // enrol gives a client an app, and returns its next code.
 func enrol(t testing.TB, who *client.Client) string {
 	key := must(otp.NewKeyFromURL(must(who.EnrolFactor(t.Context(), &vaultpb.EnrolFactorRequest{})).GetUri()))
-	must(who.VerifyFactor(t.Context(), &vaultpb.VerifyFactorRequest{Code: must(totp.GenerateCode(key.Secret(), time.Now()))}))
-	return must(totp.GenerateCode(key.Secret(), time.Now().Add(fsm.FactorStep)))
+	// The test cluster's clock is a little behind. With this margin, both codes are within one step of it even when a step ends meanwhile.
+	first := time.Now().Add(-fsm.FactorStep / 2)
+	must(who.VerifyFactor(t.Context(), &vaultpb.VerifyFactorRequest{Code: must(totp.GenerateCode(key.Secret(), first))}))
+	return must(totp.GenerateCode(key.Secret(), first.Add(fsm.FactorStep)))
 }
 
 func TestATokenNeedsASecondFactor(t *testing.T) {
