@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
 )
 
@@ -85,7 +86,8 @@ func (m *migration) configure(node string) {
 	m.next.ok(fmt.Sprintf(`sed -E 's#data_dir: data#data_dir: %[1]s.data#; s#file: pin#file: %[1]s.pin#; s#join.token#%[1]s.token#;
 		s#old/%[1]s/softhsm/#%[1]s.softhsm/#' old/%[1]s/node.yaml > %[1]s.yaml`, node))
 	if m.token == "softhsm" {
-		m.next.ok(fmt.Sprintf(`mkdir -p %[1]s.softhsm/tokens; echo "directories.tokendir = $PWD/%[1]s.softhsm/tokens" > %[1]s.softhsm/softhsm2.conf
+		m.next.ok(fmt.Sprintf(`mkdir -p %[1]s.softhsm/tokens
+			echo "directories.tokendir = $PWD/%[1]s.softhsm/tokens" > %[1]s.softhsm/softhsm2.conf
 			conclave hsm init --config %[1]s.yaml --so-pin-file old/%[1]s/so-pin`, node))
 	}
 }
@@ -111,6 +113,7 @@ func (m *migration) stopFormer() {
 	m.former.await(m.page.next("seal") + " --timeout 2m")
 	m.former.ok(m.page.next("log checkpoint"))
 	m.former.await(`conclave status -o json | jq -e '[.nodes[].applied] | unique | length == 1'`)
+	m.former.ok(getKeys + " > old/said/keys.now && mv old/said/keys.now old/said/keys.json") // stopping returned unused reservations
 	const early = "conclave migrate --config n1.yaml --out early.txt --from "
 	m.next.fails(early+"old/n1.yaml", "the former node is running")
 	m.stops[0]()
@@ -139,6 +142,8 @@ func (m *migration) migrate() {
 	m.next.await("conclave health --config n1.yaml --service serving")
 }
 
+const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key get $key -o json; done | jq -s .`
+
 // keptOfKeys selects from `key get` what a migration keeps. A destroyed key keeps less, and the built-in classes are code.
 const (
 	keptOfKeys = `map(if .state | startswith("destroyed") then {id, name, algorithm, class, state, created_at,
@@ -158,7 +163,7 @@ const (
 // compareCatalog compares what the two releases print.
 func (m *migration) compareCatalog() {
 	for _, c := range []struct{ said, now, filter string }{
-		{"keys.json", `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key get $key -o json; done | jq -s .`, keptOfKeys},
+		{"keys.json", getKeys, keptOfKeys},
 		{"classes.json", "conclave class list -o json", keptOfClasses},
 		{"certificates.json", "conclave pki list -o json", keptOfCertificates},
 	} {
@@ -170,7 +175,8 @@ func (m *migration) compareCatalog() {
 	}
 }
 
-// checkResults presents every ciphertext, MAC and signature of the former cluster again. Each gets the exit code that it got there.
+// checkResults presents every ciphertext, MAC and signature of the former cluster again. Each gets the exit code that it got there,
+// except for the differences that conclave help upgrade lists.
 func (m *migration) checkResults(s shell) {
 	checked := 0
 	for line := range strings.Lines(string(read(m.t, filepath.Join(s.dir, "old", "said", "results.jsonl")))) {
@@ -190,7 +196,15 @@ func (m *migration) checkResults(s shell) {
 			"agreement":     "agree $KEY --version $VERSION --peer input --out got && cmp got output",
 			"encapsulation": "decapsulate $KEY --version $VERSION --in input --out got && cmp got output",
 		}[r.Kind]
-		code, _, errs := s.with("KEY="+r.Key, "CONTEXT="+r.Context, fmt.Sprint("VERSION=", r.Version)).run("rm -f got; conclave " + command)
+		result := s.with("KEY="+r.Key, "CONTEXT="+r.Context, fmt.Sprint("VERSION=", r.Version))
+		switch {
+		case r.Kind == "ciphertext" && r.Exit == kind.ExitApproval: // the version is compromised
+			result.ok("rm -f got; conclave " + strings.Replace(command, "$KEY", "$KEY --reason recovery", 1))
+			r.Exit = kind.ExitKeyState
+		case r.Kind == "signature" && strings.HasPrefix(r.Key, "state/destroyed"): // its public key is gone
+			r.Exit = kind.ExitKeyState
+		}
+		code, _, errs := result.run("rm -f got; conclave " + command)
 		if checked++; code != r.Exit {
 			m.t.Errorf("the %s of %s, version %d: exit code %d, and it was %d: %s", r.Kind, r.Key, r.Version, code, r.Exit, errs)
 		}

@@ -93,7 +93,8 @@ func (s shell) serve(line string) (stop func()) {
 		}
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil || s.t.Failed() {
-			s.t.Errorf("%s: %v\n%s", line, err, read(s.t, log.Name()))
+			text := read(s.t, log.Name())
+			s.t.Errorf("%s: %v; its log ends with:\n%s", line, err, text[max(len(text)-2000, 0):])
 		}
 		must(s.t, log.Close())
 	}
