@@ -16,7 +16,8 @@ var barrierless = []Action{"key.create", "key.import", "key.import-public", "key
 func init() {
 	audit = func(x *execution) {
 		if what := aboveLevel(x.state); what != "" {
-			panic(fmt.Sprintf("%s set %s at feature level %d: an older build could not read the snapshot", x.deed.Action, what, x.state.FeatureLevel()))
+			panic(fmt.Sprintf("%s set %s at feature level %d: an older build could not read the snapshot",
+				x.deed.Action, what, x.state.FeatureLevel()))
 		}
 		if len(x.events) == 0 {
 			return // it changed nothing

@@ -147,7 +147,7 @@ func TestUsesHaveTheirEarlierFields(t *testing.T) {
 		value  string
 	}{
 		{reply, "node", 1, "n1"}, {use, "name", 10, c.Admin.ID.Name()},
-		{use, "operation", 0, "mac"}, {use, "role", 0, "administrator"}, {use, "serial", 0, c.Admin.Credential.Serial},
+		{use, "operation", 0, "mac"}, {use, "role", 0, "administrator"}, {use, "serial", 0, c.Admin.Serial},
 	} {
 		m := want.in.ProtoReflect()
 		if f := m.Descriptor().Fields().ByName(want.name); f == nil {

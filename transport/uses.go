@@ -26,8 +26,9 @@ func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*v
 		}
 		p, err := s.vault.Uses.List(ctx, c, f, r.GetPageToken(), int(r.GetPageSize()))
 		return &vaultpb.ListUsesReply{
-			Node: cmp.Or(r.GetNode(), s.node), Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB),
-			NextPageToken: p.Next, Index: p.Index,
+			Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB), NextPageToken: p.Next, Index: p.Index,
+			//lint:ignore SA1019 programs written against f15aee9 read it
+			Node: cmp.Or(r.GetNode(), s.node), //nolint:staticcheck // as above
 		}, err
 	})
 }
@@ -87,6 +88,9 @@ func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 		Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Index: e.Index, Key: key, KeyId: id,
 		Version: e.Version, Action: e.Action, Principal: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 		RequestId: e.RequestID, Reason: e.Reason, Bytes: e.Bytes, Outcome: e.Outcome.String(), Withholds: e.Of, Missing: e.Missing,
-		Operation: strings.TrimPrefix(e.Action, "key."), Role: string(principal.Role()), Name: principal.Name(), Serial: e.Credential,
+		//lint:ignore SA1019 programs written against f15aee9 read these
+		Operation: strings.TrimPrefix(e.Action, "key."), Serial: e.Credential, //nolint:staticcheck // as above
+		//lint:ignore SA1019 likewise
+		Role: string(principal.Role()), Name: principal.Name(), //nolint:staticcheck // as above
 	}
 }

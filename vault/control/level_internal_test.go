@@ -73,7 +73,8 @@ func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
 		t.Errorf("at the leader: %+v, %v, %d entries proposed", r, err, log.proposed)
 	}
 
-	log.commit(t, "00000000-0001-7000-8000-000000000001", fsm.RaiseFeatureLevel{Level: 2, Nodes: []fsm.NodeLevel{{Node: "n1", Understands: 2}}})
+	log.commit(t, "00000000-0001-7000-8000-000000000001",
+		fsm.RaiseFeatureLevel{Level: 2, Nodes: []fsm.NodeLevel{{Node: "n1", Understands: 2}}})
 	if err := p.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Admits(later) }); err != nil {
 		t.Errorf("at a node that had not applied the raise yet: %v", err)
 	}

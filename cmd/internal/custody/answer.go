@@ -24,7 +24,8 @@ func answerCommand(env Env) *cobra.Command {
 		Use:   "answer REQUEST --identity FILE --out FILE",
 		Short: "Sign for a lost cluster to go on as one node, or take part in a rehearsal of that: conclave recover, conclave restore",
 		Long: `A cluster that lost most of its nodes, or all, goes on as one node if as many custodians as the threshold sign for it. REQUEST is the file that
-"conclave recover", "conclave restore" or "conclave migrate" wrote on that node's machine. This program shows what it says, and asks what only people know:
+"conclave recover", "conclave restore" or "conclave migrate" wrote on that node's machine.
+This program shows what it says, and asks what only people know:
 
   - whether the machine itself shows the same fingerprint of its keys. Have it read to you on the telephone.
   - whether the nodes that are given up are off for good. If they run on somewhere, two clusters sign with the same keys.
