@@ -401,7 +401,7 @@ func versionCommand(e *Env) *cobra.Command {
 func build() object {
 	o := object{
 		{"version", "unknown"}, {"commit", ""}, {"modified", false}, {"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
-		{"formats", fmt.Sprintf("up to feature level %d; opens the data of all earlier releases", fsm.FeatureLevel)},
+		{"formats", fmt.Sprintf("up to feature level %d; opens or migrates the data of earlier releases", fsm.FeatureLevel)},
 		{"fips_module", hsm.GoModule()},
 	}
 	info, ok := debug.ReadBuildInfo()

@@ -162,7 +162,12 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 		}
 	}
 	if r.Begin.Complete && !k.Complete {
-		return k.question("Are you sure that no key, user or node was suspended, revoked or removed after %s? If you are not, keys must be held: say no, and have the request made without --complete.", max(r.Until, r.Begin.Known))
+		otherwise := "keys must be held: say no, and have the request made without --complete"
+		if r.Migrates() {
+			otherwise = "say no, and have the operator repeat step 1 of conclave help migrate"
+		}
+		return k.question("Are you sure that no key, user or node was suspended, revoked or removed after %s? If you are not, %s.",
+			max(r.Until, r.Begin.Known), otherwise)
 	}
 	return nil
 }

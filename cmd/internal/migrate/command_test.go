@@ -122,7 +122,11 @@ func TestTheKeptClusterMigrates(t *testing.T) {
 	fails(t, "1 of 2 custodians have answered", m.migrate(bob, bob)...)
 
 	var done node.Migrated
-	must(t, json.Unmarshal([]byte(succeeds(t, m.migrate(bob, carol, "-o", "json")...)), &done))
+	code, out, said := run(t, m.migrate(bob, carol, "-o", "json")...)
+	if code != 0 || !strings.Contains(said, "was migrated") || !strings.Contains(said, "rotate-master") {
+		t.Fatalf("exit code %d: %s", code, said)
+	}
+	must(t, json.Unmarshal([]byte(out), &done))
 	var keys []struct{ Versions []struct{ State string } }
 	must(t, json.Unmarshal(read(t, filepath.Join(m.former, "said", "keys.json")), &keys))
 	living := 0
@@ -139,9 +143,25 @@ func TestTheKeptClusterMigrates(t *testing.T) {
 	if membership, err := node.LoadMembership(filepath.Join(m.next, "data")); err != nil || membership.ClusterID != done.Cluster {
 		t.Errorf("the new node is of cluster %q: %v", membership.ClusterID, err)
 	}
-	fails(t, "belongs to a cluster already", m.migrate(bob, carol)...)
+	fails(t, "if you have migrated it, start it with conclave server", m.migrate(bob, carol)...)
 	if diff := cmp.Diff(before, fingerprints(t, filepath.Join(m.former, "n1"))); diff != "" {
 		t.Errorf("the former node was modified:\n%s", diff)
+	}
+}
+
+func TestAnUnsureCustodianIsToldWhatToDo(t *testing.T) {
+	t.Parallel()
+	m := newMachines(t)
+	succeeds(t, m.migrate("--out", m.request())...)
+	request := read(t, m.request())
+	q, err := epoch.ParseRequest(request)
+	must(t, err)
+	known := custody.Knowledge{Fingerprint: q.Node().Fingerprint().String(), GivenUp: []string{"n1", "n2", "n3"}}
+	bob, err := custody.OpenHolder(filepath.Join(m.former, "custodians", "bob.key"), nil)
+	must(t, err)
+	defer bob.Wipe()
+	if _, err := custody.Answer(bob, request, known, func(string) {}); err == nil || !strings.Contains(err.Error(), "repeat step 1") {
+		t.Errorf("the question does not say how to go on: %v", err)
 	}
 }
 

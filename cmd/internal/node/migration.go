@@ -44,10 +44,14 @@ type Migrated struct {
 // open checks the catalog and the new data directory, and opens the new node's token.
 func (m Migration) open() (*fsm.State, token.Token, error) {
 	state, err := m.Inheritance.State()
-	if err == nil {
-		err = mayReceive(m.Config)
-	}
 	if err != nil {
+		return nil, nil, err
+	}
+	if has, err := LoadMembership(m.Config.DataDir); err == nil && has.ClusterID == state.ClusterID() && !halfRestored(m.Config.DataDir) {
+		return nil, nil, fmt.Errorf("%s holds this cluster already, and nothing was changed: if you have migrated it, "+
+			"start it with conclave server", m.Config.DataDir)
+	}
+	if err := mayReceive(m.Config); err != nil {
 		return nil, nil, err
 	}
 	t, err := newToken(m.Config, m.Progress)
@@ -149,7 +153,9 @@ func (m Migration) Finish(ctx context.Context, answerFiles []string) (done Migra
 	if err := errors.Join(m.fill(s, state, append([]fsm.Command{signed}, then...)), s.close()); err != nil {
 		return done, err
 	}
+	say(m.Progress, "The cluster was migrated to node %s.", q.Node().ID)
 	tellNext(m.Progress, s.state(), q)
+	say(m.Progress, "  conclave help migrate                               # from step 4: check the log, save a backup, then rotate-master")
 	in := m.Inheritance
 	return Migrated{in.ClusterID, len(in.Keys), tried.Opened, len(in.Classes), len(in.Certificates), in.Log.Size()}, nil
 }

@@ -222,7 +222,7 @@ func tellNext(w io.Writer, now *fsm.State, r epoch.Request) {
 		say(w, "  conclave key release                                # the administrator: keys that were not revoked")
 	}
 	if r.Begin.Newcomer != nil {
-		say(w, "  rm *.answer                                         # also where they were sent: with this disk and PIN they open every key of the backup")
+		say(w, "  rm *.answer                                         # also where they were sent: with this disk and PIN they open every key")
 	}
 	say(w, "  conclave node token NAME                            # others join; move their old data directories aside")
 	say(w, "  conclave ceremony roster --admit NAME --identity FILE   # custodians: so that these serve, too")
