@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
@@ -68,7 +69,8 @@ type Config struct {
 // CONCLAVE_CERT and CONCLAVE_KEY name PEM files, see Config.LoadFiles. An API token is in the file that CONCLAVE_TOKEN_FILE names, else in CONCLAVE_TOKEN.
 // It goes to nodes that the cluster lists, too. The caller closes it.
 func FromEnv() (*Client, error) {
-	cfg := Config{Addresses: strings.FieldsFunc(os.Getenv("CONCLAVE_ADDR"), func(r rune) bool { return r == ',' || r == ' ' }), Discover: true}
+	separator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+	cfg := Config{Addresses: strings.FieldsFunc(os.Getenv("CONCLAVE_ADDR"), separator), Discover: true}
 	if len(cfg.Addresses) == 0 || os.Getenv("CONCLAVE_CACERT") == "" {
 		return nil, fmt.Errorf("%w: the environment has no CONCLAVE_ADDR (host:port of nodes, separated by commas), or no CONCLAVE_CACERT (a file)", ErrConfig)
 	}

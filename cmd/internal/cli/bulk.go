@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -93,6 +94,9 @@ func bulkAction(e *Env, action string) *cobra.Command {
 			if slices.ContainsFunc(selectorFlags, cmd.Flags().Changed) == all {
 				return badArgument("choose keys either with --prefix, --label, --class, --algorithm and --state, or with --all", "")
 			}
+			if err := listflag.NotEmpty(cmd.Flags(), selectorFlags...); err != nil {
+				return badArgument(err.Error(), "")
+			}
 			labels, err := splitPairs("set", set)
 			if err != nil {
 				return err
@@ -142,8 +146,8 @@ func bulkAction(e *Env, action string) *cobra.Command {
 	f.StringVar(&path, "results", "", "new `file` for the results, which bulk continue reads; without it conclave-"+action+"-TIME.jsonl")
 	switch action {
 	case "label":
-		f.StringArrayVar(&set, "set", nil, "`name=value`, repeatable: add or replace this label")
-		f.StringArrayVar(&todo.Remove, "remove", nil, "`name` of a label, repeatable")
+		listflag.LinesVar(f, &set, "set", "`name=value`, repeatable: add or replace this label")
+		listflag.LinesVar(f, &todo.Remove, "remove", "`name` of a label, repeatable")
 	case "resume":
 		f.StringVar(&todo.SuspendedFor, "suspended-for", "", "the `reason` of the suspension; keys that were suspended for another one stay so")
 		required(c, "suspended-for")

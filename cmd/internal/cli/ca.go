@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -103,13 +104,15 @@ func ofIssuer(e *Env, use, short string, run func(cmd *cobra.Command, c *client.
 // authorityFlags say what the certificate of an authority has. It returns what reads the subject.
 func authorityFlags(c *cobra.Command, r *vaultpb.IssueAuthorityRequest) (subject func() error) {
 	var parts []string
-	c.Flags().StringArrayVar(&parts, "subject", nil, "a `part` of its name, such as 'CN=Example Root'; repeat it for O, OU, C, ST and L")
+	listflag.LinesVar(c.Flags(), &parts, "subject", "a `part` of its name, such as 'CN=Example Root'; repeat it for O, OU, C, ST and L")
 	c.Flags().Var(period{&r.Life}, "life", "how long its certificate lasts; without it 10y for a root, else 3y")
 	c.Flags().Uint32Var(&r.PathLength, "path-length", 0, "how many authorities may stand below it; without it 1 for a root, else 0")
-	c.Flags().StringArrayVar(&r.Permitted, "permit", nil, "it certifies only these `names`: dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com; repeatable")
-	c.Flags().StringArrayVar(&r.Excluded, "exclude", nil, "it never certifies these `names`; repeatable")
-	c.Flags().StringSliceVar(&r.Usages, "usage", nil, "what certificates below it may be for: server, client, code, email; without it anything")
-	c.Flags().StringArrayVar(&r.Policies, "policy", nil, "`OID` of a certificate policy; repeatable")
+	listflag.LinesVar(c.Flags(), &r.Permitted, "permit",
+		"it certifies only these `names`: dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com; repeatable")
+	listflag.LinesVar(c.Flags(), &r.Excluded, "exclude", "it never certifies these `names`; repeatable")
+	listflag.Var(c.Flags(), &r.Usages, "usage",
+		"what certificates below it may be for: server, client, code, email; without it anything")
+	listflag.LinesVar(c.Flags(), &r.Policies, "policy", "`OID` of a certificate policy; repeatable")
 	complete(c, "usage", x509Usages...)
 	return func() (err error) {
 		if at := slices.IndexFunc(parts, severalParts.MatchString); at >= 0 {
@@ -420,10 +423,14 @@ func templateSet(e *Env) *cobra.Command {
 
   conclave grant WHO issue NAME --context template=TEMPLATE`
 	c.Example = "  conclave ca template set pki/servers web --allow 'dns:*.example.com' --usage server --life 30d --max-life 90d"
-	c.Flags().StringArrayVar(&t.Names, "allow", nil, "`pattern` of names, repeatable: dns:*.example.com, ip:10.0.0.0/8, email:{user}@example.com, uri:spiffe://example.com/**, cn:Example *; for SSH user: or host: and ip:; for tokens sub: and aud:")
-	c.Flags().StringSliceVar(&t.Usages, "usage", nil, "what its certificates are for: server, client, code, email; for SSH extensions, such as permit-pty")
-	c.Flags().StringArrayVar(&fixed, "set", nil, "`name=value` that everything has which it issues: O, OU, C, ST or L of the subject; an option of SSH; a claim; repeatable")
-	c.Flags().StringArrayVar(&t.Policies, "policy", nil, "`OID` of a certificate policy; repeatable")
+	listflag.LinesVar(c.Flags(), &t.Names, "allow",
+		"`pattern` of names, repeatable: dns:*.example.com, ip:10.0.0.0/8, email:{user}@example.com, "+
+			"uri:spiffe://example.com/**, cn:Example *; for SSH user: or host: and ip:; for tokens sub: and aud:")
+	listflag.Var(c.Flags(), &t.Usages, "usage",
+		"what its certificates are for: server, client, code, email; for SSH extensions, such as permit-pty")
+	listflag.LinesVar(c.Flags(), &fixed, "set",
+		"`name=value` that everything has which it issues: O, OU, C, ST or L of the subject; an option of SSH; a claim; repeatable")
+	listflag.LinesVar(c.Flags(), &t.Policies, "policy", "`OID` of a certificate policy; repeatable")
 	c.Flags().BoolVar(&t.Wildcards, "wildcards", false, "a certificate may be for all of *.example.com, where a pattern allows each of those")
 	c.Flags().Var(period{&t.Life}, "life", "for whoever does not say; without it 30d (SSH 8h, tokens 15m), or --max-life if that is shorter")
 	c.Flags().Var(period{&t.MaxLife}, "max-life", "the longest that can be asked for; without it --life")

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -45,7 +46,8 @@ func templateFlags(e *Env, c *cobra.Command, template *string, life **durationpb
 // orderFlags say which X.509 certificate is asked for.
 func orderFlags(e *Env, c *cobra.Command, r *vaultpb.IssueX509Request) {
 	templateFlags(e, c, &r.Template, &r.Life)
-	c.Flags().StringArrayVar(&r.Names, "name", nil, "a `name` in the certificate, repeatable: a host, an IP address, a mailbox, a URI, or cn:TEXT")
+	listflag.LinesVar(c.Flags(), &r.Names, "name",
+		"a `name` in the certificate, repeatable: a host, an IP address, a mailbox, a URI, or cn:TEXT")
 }
 
 // kindOfName puts its kind before a name that has none.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -50,7 +51,8 @@ func caSSH(e *Env) *cobra.Command {
 	c.Example = "  conclave ca ssh ssh/users --template staff --public-key ~/.ssh/id_ed25519.pub"
 	templateFlags(e, c, &req.Template, &req.Life)
 	c.Flags().StringVar(&file, "public-key", "", "`file` with the public key; - is stdin")
-	c.Flags().StringSliceVar(&req.Principals, "principal", nil, "`names` of accounts, or of the host; without it all that the template allows you by name")
+	listflag.Var(c.Flags(), &req.Principals, "principal",
+		"`names` of accounts, or of the host; without it all that the template allows you by name")
 	c.Flags().StringVar(&out, "out", "", "`file` for the certificate; without it KEY-cert.pub, where ssh looks for it")
 	required(c, "public-key")
 	return c
@@ -175,7 +177,7 @@ func caToken(e *Env) *cobra.Command {
 	c.Example = "  conclave ca token id/services --template api --out api.jwt"
 	templateFlags(e, c, &req.Template, &req.Life)
 	c.Flags().StringVar(&req.Subject, "subject", "", "whom it is about; not needed if the template allows you only one")
-	c.Flags().StringArrayVar(&req.Audiences, "audience", nil, "whom it is for, repeatable; not needed if the template allows only one")
+	listflag.LinesVar(c.Flags(), &req.Audiences, "audience", "whom it is for, repeatable; not needed if the template allows only one")
 	c.Flags().StringVar(&out, "out", standardStream, "`file` for the token, which only you may read")
 	return c
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -204,9 +205,12 @@ type controlFlags struct {
 func (f *controlFlags) add(c *cobra.Command) {
 	s := c.Flags()
 	s.StringVar(&f.file, "file", "", "the class as YAML or JSON, in the form that get prints; - for stdin")
-	s.StringSliceVar(&f.algorithms, "algorithm", nil, "allow only these; repeatable; empty: all")
-	s.StringArrayVar(&f.approvals, "approval", nil, "`rule`, repeatable: operation:quorum, or with :group+group after it; without a group custodians approve; operations: "+strings.Join(fsm.ApprovalOperations(true), ", "))
-	s.StringSliceVar(&f.named, "decrypt-without-quorum-for", nil, "`who` may decrypt without a quorum: an identity as grants name it; repeatable; replaces those named before")
+	listflag.Var(s, &f.algorithms, "algorithm", "allow only these; repeatable; empty: all")
+	listflag.LinesVar(s, &f.approvals, "approval",
+		"`rule`, repeatable: operation:quorum, or with :group+group after it; without a group custodians approve; operations: "+
+			strings.Join(fsm.ApprovalOperations(true), ", "))
+	listflag.Var(s, &f.named, "decrypt-without-quorum-for",
+		"`who` may decrypt without a quorum: an identity as grants name it; repeatable; replaces those named before")
 	s.SetNormalizeFunc(formerNames)
 	s.AddFlagSet(controls(&vaultpb.Class{Budget: &vaultpb.Budget{}}))
 	complete(c, "algorithm", algorithms()...)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -315,13 +316,7 @@ func (e *Env) Credentials() (addresses []string, ca, cert, key string) {
 }
 
 func (e *Env) addresses() []string {
-	var all []string
-	for a := range strings.SplitSeq(e.setting(e.flags.addr, "CONCLAVE_ADDR"), ",") {
-		if a = strings.TrimSpace(a); a != "" {
-			all = append(all, a)
-		}
-	}
-	return all
+	return strings.FieldsFunc(e.setting(e.flags.addr, "CONCLAVE_ADDR"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 }
 
 var errNotConfirmed = errors.New("the answer was not yes; nothing was done")

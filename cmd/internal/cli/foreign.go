@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -76,7 +77,7 @@ The match can also be dns:{name}.svc.example, email:{name}@example.com or cn:{na
 	c.Flags().StringVar(&ca, "ca", "", "`file` with the authority's certificate, PEM; several while it changes")
 	c.Flags().StringVar(&a.Match, "match", "", "`template` of the name in a client's certificate")
 	c.Flags().StringVar(&a.Identity, "identity", "", "`template` of the client's name here")
-	c.Flags().StringArrayVar(&a.Groups, "group", nil, "`template` of a group that the client is in; may be repeated")
+	listflag.LinesVar(c.Flags(), &a.Groups, "group", "`template` of a group that the client is in; may be repeated")
 	c.Flags().Var(period{&a.MaxLife}, "max-life", "longest life of a client's certificate; without it 25h, at most 31d: the cluster does not hear what the authority revokes")
 	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
 	c.Flags().StringVar(&try, "try", "", "show what the rule makes of the certificate in this `file`, and record nothing")

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -34,10 +35,13 @@ func grantCommand(e *Env, deny bool) *cobra.Command {
 			if g.Context, err = splitPairs("context", pairs); err != nil {
 				return err
 			}
-			if cmd.Flags().Changed("from") && len(g.GetFrom()) == 0 { // as by a variable that is not set
-				return badArgument("--from is empty; leave the flag out if you mean no condition", "")
+			if err := listflag.NotEmpty(cmd.Flags(), "from"); err != nil {
+				return badArgument(err.Error(), "")
 			}
-			g.Who, g.Actions, g.Path, req.Add = args[0], strings.Split(args[1], ","), args[2], []*vaultpb.Grant{g}
+			if g.Actions, err = listflag.Split(args[1]); err != nil {
+				return badArgument("ACTIONS: "+err.Error(), "")
+			}
+			g.Who, g.Path, req.Add = args[0], args[2], []*vaultpb.Grant{g}
 			warnOfContext(e, g)
 			return changeGrants(cmd.Context(), e, c, req, try)
 		}),
@@ -49,7 +53,7 @@ func grantCommand(e *Env, deny bool) *cobra.Command {
 	}
 	s := c.Flags()
 	s.BoolVar(&g.Factor, "factor", false, factor)
-	s.StringSliceVar(&g.From, "from", nil, "only from this `network`, such as 10.1.0.0/16; repeatable")
+	listflag.Var(s, &g.From, "from", "only from this `network`, such as 10.1.0.0/16; repeatable")
 	s.StringVar(&g.Hours, "hours", "", "only then, such as 'mon-fri 08:00-18:00 Europe/Berlin'")
 	s.StringArrayVar(&pairs, "context", nil, "only with this `name=value` in the context of a cipher; repeatable")
 	s.StringVar(&g.Owner, "owner", "", "whom to ask about it; without it you")

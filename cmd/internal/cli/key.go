@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -215,7 +216,7 @@ func keyList(e *Env) *cobra.Command {
 		}),
 	}
 	listFilter(e, c, query)
-	c.Flags().StringSliceVar(&query.Contains, "contains", nil, "only names with all of these parts, in small letters or capitals")
+	listflag.Var(c.Flags(), &query.Contains, "contains", "only names with all of these parts, in small letters or capitals")
 	c.Flags().Var(period{&query.DueWithin}, "due-within", "only keys that are rotated or end so soon, for example 30d")
 	pages.flags(c)
 	return c
@@ -286,7 +287,7 @@ func (f *planFlags) add(c *cobra.Command) {
 	s := c.Flags()
 	s.StringVar(&f.description, "description", "", "what it is, in words")
 	s.StringVar(&f.purpose, "purpose", "", "what it is for, in a word or two")
-	s.StringArrayVar(&f.links, "link", nil, "`kind=target`, repeatable; kinds: replaces, derived-from (names of keys), certificate")
+	listflag.LinesVar(s, &f.links, "link", "`kind=target`, repeatable; kinds: replaces, derived-from (names of keys), certificate")
 	s.Var(instant{&f.activateAt}, "activate-at", "RFC 3339 `time` at which it becomes active")
 	s.Var(instant{&f.deactivateAt}, "deactivate-at", "RFC 3339 `time` at which it is deactivated, if its class does not do it before")
 	s.Var(period{&f.rotate}, "rotate-every", "rotate it automatically at this age, for example 90d; 0: as its class says, for AES-GCM and HMAC keys only")
@@ -297,7 +298,7 @@ func (f *planFlags) ofNew(e *Env, c *cobra.Command, key *vaultpb.CreateKeyReques
 	algorithmFlag(c, &key.Algorithm)
 	c.Flags().StringVar(&key.Class, "class", "standard", class)
 	e.completeFlag(c, "class", classNames)
-	c.Flags().StringArrayVar(&f.labels, "label", nil, "`name=value`, repeatable; users=a,b lists who may use the key")
+	listflag.LinesVar(c.Flags(), &f.labels, "label", "`name=value`, repeatable; users=a,b lists who may use the key")
 	c.Flags().BoolVar(&key.Exportable, "exportable", false, "its material may be exported (key export), if its class permits; this cannot be allowed later")
 	f.add(c)
 }
@@ -390,10 +391,12 @@ func keySetClass(e *Env) *cobra.Command {
 func listFilter(e *Env, c *cobra.Command, q *vaultpb.ListKeysRequest) {
 	s := c.Flags()
 	s.StringVar(&q.Prefix, "prefix", "", "only names that begin with this")
-	s.StringSliceVar(&q.States, "state", nil, "only keys whose primary version is in one of these states, or any version if it is pre-active, active, compromised or to be destroyed; without it all but destroyed ones")
-	s.StringSliceVar(&q.Classes, "class", nil, "only keys of these classes")
-	s.StringSliceVar(&q.Algorithms, "algorithm", nil, "only keys for these algorithms")
-	s.StringArrayVar(&q.Labels, "label", nil, "`name or name=value`, repeatable: only keys with all of these")
+	listflag.Var(s, &q.States, "state",
+		"only keys whose primary version is in one of these states, or any version if it is pre-active, active, compromised "+
+			"or to be destroyed; without it all but destroyed ones")
+	listflag.Var(s, &q.Classes, "class", "only keys of these classes")
+	listflag.Var(s, &q.Algorithms, "algorithm", "only keys for these algorithms")
+	listflag.LinesVar(s, &q.Labels, "label", "`name or name=value`, repeatable: only keys with all of these")
 	e.completeFlag(c, "prefix", keyNames)
 	e.completeFlag(c, "class", classNames)
 	complete(c, "algorithm", algorithms()...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -52,11 +53,11 @@ func keyUpdate(e *Env) *cobra.Command {
 	})
 	plan.add(c)
 	s := c.Flags()
-	s.StringSliceVar(&users.add, "add-user", nil, "`name` of a user who may use it from now on, besides the others; repeatable")
-	s.StringSliceVar(&users.remove, "remove-user", nil, "`name` of a user who may use it no more; repeatable")
-	s.StringArrayVar(&plan.labels, "label", nil, "`name=value`, repeatable: add or replace this label; users=a,b replaces all users")
-	s.StringArrayVar(&req.RemoveLabels, "remove-label", nil, "`name` of a label, repeatable")
-	s.StringArrayVar(&unlink, "remove-link", nil, "`kind=target`, repeatable")
+	listflag.Var(s, &users.add, "add-user", "`name` of a user who may use it from now on, besides the others; repeatable")
+	listflag.Var(s, &users.remove, "remove-user", "`name` of a user who may use it no more; repeatable")
+	listflag.LinesVar(s, &plan.labels, "label", "`name=value`, repeatable: add or replace this label; users=a,b replaces all users")
+	listflag.LinesVar(s, &req.RemoveLabels, "remove-label", "`name` of a label, repeatable")
+	listflag.LinesVar(s, &unlink, "remove-link", "`kind=target`, repeatable")
 	s.StringVar(&owner, "owner", "", "who answers for it, for example user/bob")
 	versionFlag(e, c, &req.Version, "of the dates; 0: the primary one")
 	s.BoolVar(&req.NeverExportable, "never-exportable", false, "forbid every export of the key from now on; it cannot be taken back")

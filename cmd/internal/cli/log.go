@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -197,7 +198,7 @@ func logList(e *Env) *cobra.Command {
 	sinceFlag(c, &since, "events")
 	c.Flags().Var(instant{&until}, "until", "only events before then")
 	c.Flags().StringVar(&query.Actor, "actor", "", "only what this person or node did: ada, node/n1")
-	c.Flags().StringSliceVar(&query.Actions, "action", nil, "only these `actions`: key.suspend, or key. for all of keys")
+	listflag.Var(c.Flags(), &query.Actions, "action", "only these `actions`: key.suspend, or key. for all of keys")
 	e.completeFlag(c, "subject", keySubjects)
 	complete(c, "action", actions()...)
 	pages.flags(c)
@@ -311,7 +312,7 @@ With -o json each event is one line. To go on after an interruption, give --from
 	s.BoolVar(&all, "from-start", false, "begin with the first event; without any of these only what happens from now on is printed")
 	s.StringVar(&q.Subject, "subject", "", "only events about this: payments/eu, or with its kind: key/payments/eu")
 	s.StringVar(&q.Prefix, "prefix", "", "only events of subjects that begin with this, for example key/payments/")
-	s.StringSliceVar(&q.Actions, "action", nil, "only these `actions`: key.suspend, or key. for all of keys")
+	listflag.Var(s, &q.Actions, "action", "only these `actions`: key.suspend, or key. for all of keys")
 	s.IntVar(&limit, "limit", 0, "end after so many events")
 	c.MarkFlagsMutuallyExclusive("from-leaf", "after-index", "from-start")
 	return c

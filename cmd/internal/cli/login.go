@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/login"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -270,13 +271,13 @@ A claim inside another is written with a slash: kubernetes.io/namespace.`,
 	s.StringVar(&p.Issuer, "issuer", "", "https `URL`, as its tokens have it in iss")
 	s.StringVar(&p.Audience, "audience", "", "that tokens must name; for people the `client` id of Conclave at the provider")
 	s.StringVar(&ca, "ca", "", "`file` with the CA of the provider's server; without it the system's")
-	s.StringSliceVar(&p.Scopes, "scope", nil, "that a login asks for beside openid; repeatable")
+	listflag.Var(s, &p.Scopes, "scope", "that a login asks for beside openid; repeatable")
 	s.StringVar(&p.SubjectClaim, "subject-claim", "", "`claim` that is never given to another person; without it sub")
 	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` by which grants and logs call him; without it sub")
 	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` with his groups")
-	s.StringArrayVar(&require, "require", nil, "`claim=value` that every token must have; repeatable")
-	s.StringSliceVar(&p.FactorAmr, "factor-amr", nil, "values of amr that mean a second factor; without these and --factor-acr: mfa")
-	s.StringSliceVar(&p.FactorAcr, "factor-acr", nil, "values of acr that mean a second factor")
+	listflag.LinesVar(s, &require, "require", "`claim=value` that every token must have; repeatable")
+	listflag.Var(s, &p.FactorAmr, "factor-amr", "values of amr that mean a second factor; without these and --factor-acr: mfa")
+	listflag.Var(s, &p.FactorAcr, "factor-acr", "values of acr that mean a second factor")
 	s.Var(period{&req.Authority.MaxLife}, "max-life", "of a session; without it 8h")
 	s.StringVar(&req.Reason, "reason", "", "why, for the log")
 	returningFlag(c, req)

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/p11"
@@ -57,7 +58,8 @@ The command stays in the foreground, renews your token or certificate in time, a
 	}
 	c.Flags().StringVar(&socket, "socket", "", "`path` of the socket; only you can open it")
 	c.Flags().StringVar(&group, "group", "", "this group can open the socket, too")
-	c.Flags().StringArrayVar(&cfg.Keys, "offer", nil, "`name` of a key to offer, repeatable; without it: all that you may see, and that sign with RSA or ECDSA")
+	listflag.LinesVar(c.Flags(), &cfg.Keys, "offer",
+		"`name` of a key to offer, repeatable; without it: all that you may see, and that sign with RSA or ECDSA")
 	c.Flags().StringVar(&cfg.Certificates, "certificates", "", "`directory` with the keys' certificates and their chains, as *.pem or *.crt")
 	c.Flags().DurationVar(&cfg.ApprovalWait, "wait-for-approval", 0, "how long a signature that needs approval waits for it; without it, it fails at once")
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "sign nothing, and log the digest that would be signed: for conclave request approve --digest")

@@ -82,6 +82,10 @@ flags of the same name:
 Or you have an API token: CONCLAVE_TOKEN_FILE, or CONCLAVE_TOKEN itself.
 Or you log in with your company's provider: conclave login.
 
+A flag that takes a list can be repeated, and takes one item per line, as in
+--from "$(cat networks.txt)". Commas separate items too, unless an item can
+contain one (name=value pairs, file names).
+
 What to do when something happens is in the manual: conclave help TOPIC. The
 topics are below. Load the shell's completion, which knows the names of keys:
 source <(conclave completion bash), also for zsh, fish and powershell.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -61,8 +62,9 @@ func tokenCreate(e *Env) *cobra.Command {
 	c.Flags().StringVar(&out, "out", "", "new `file` for the token; - is stdout")
 	c.Flags().Var(period{&req.Ttl}, "ttl", "how long it lasts after it was made or renewed; without it 30d, for an administrator 1h")
 	c.Flags().Var(period{&req.MaxTtl}, "max-ttl", "how long it can last by renewals: at most 398d, for an administrator 24h; without it the token is not renewable")
-	c.Flags().StringArrayVar(&req.Networks, "from", nil, "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
-	c.Flags().StringArrayVar(&req.Keys, "only-key", nil, "of the keys that its holder may use it reaches only this `name`; may be repeated")
+	listflag.LinesVar(c.Flags(), &req.Networks, "from", "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
+	listflag.LinesVar(c.Flags(), &req.Keys, "only-key",
+		"of the keys that its holder may use it reaches only this `name`; may be repeated")
 	c.Flags().StringVar(&bindTo, "bind-to", "", "accept it only from a client with the private key of this PEM certificate or public key (a `file`)")
 	c.Flags().BoolVar(&req.Returning, "returning", false, "for the same holder, whose tokens and certificates have all ended or were revoked")
 	required(c, "name", "out")

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
@@ -113,8 +114,8 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 	sinceFlag(c, &since, "uses")
 	c.Flags().Var(instant{&until}, "until", "only uses before then")
 	c.Flags().StringVar(&query.Actor, "actor", "", "only of this person, program or node: ada, user/ada, node/n1")
-	c.Flags().StringSliceVar(&query.Actions, "action", nil, "only these `actions`: sign, log.list, or key. for all of keys")
-	c.Flags().StringSliceVar(&query.Outcomes, "result", nil, "only these `results`: done, not-verified, withheld, refused")
+	listflag.Var(c.Flags(), &query.Actions, "action", "only these `actions`: sign, log.list, or key. for all of keys")
+	listflag.Var(c.Flags(), &query.Outcomes, "result", "only these `results`: done, not-verified, withheld, refused")
 	c.Flags().BoolVar(&query.Reads, "reads", false, "who read logs, certificates and shares, instead of uses and refusals")
 	var names []string
 	for d := range fsm.Deeds() {

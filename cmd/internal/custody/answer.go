@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
@@ -67,7 +68,8 @@ In scripts --fingerprint, --give-up, --instead-of and, where the request says so
 	identity.Register(cmd, "the custodian's identity `file`")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the answer")
 	cmd.Flags().StringVar(&known.Fingerprint, "fingerprint", "", "`fingerprint` that the node's machine shows; without it you are asked")
-	cmd.Flags().StringSliceVar(&known.GivenUp, "give-up", nil, "the nodes that are off for good, exactly as the request has them; without it you are asked")
+	listflag.Var(cmd.Flags(), &known.GivenUp, "give-up",
+		"the nodes that are off for good, exactly as the request has them; without it you are asked")
 	cmd.Flags().StringVar(&known.InsteadOf, "instead-of", "", "the `node` for which you signed before, and which does not run with that and never will; without it you are asked")
 	cmd.Flags().BoolVar(&known.Complete, "complete", false, "nothing was revoked that the request does not have; without it you are asked")
 	return cmd

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rosters"
@@ -43,7 +44,7 @@ type identityFlags struct {
 }
 
 func (f *identityFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.files, "identity", nil, "identity `file` of a custodian who takes part here (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &f.files, "identity", "identity `file` of a custodian who takes part here (repeatable)")
 	cmd.Flags().StringVar(&f.insteadOf, "instead-of", "", "`node` as which the cluster was to go on, by your own signature, and does not: for the former nodes then")
 	f.phrase.register(cmd)
 }
@@ -174,7 +175,8 @@ type memberFlags struct {
 }
 
 func (f *memberFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.without, "without", nil, "`nodes` that you know to be down, when too few answer: exactly those that do not; without it you are asked")
+	listflag.Var(cmd.Flags(), &f.without, "without",
+		"`nodes` that you know to be down, when too few answer: exactly those that do not; without it you are asked")
 	f.identityFlags.register(cmd)
 }
 
@@ -268,8 +270,8 @@ The first custodian opens the ceremony, and the others run the same command to s
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&change.Admit, "admit", nil, "`nodes` to put into the roster with the keys they have now")
-	cmd.Flags().StringSliceVar(&change.LeaveOut, "leave-out", nil, "`nodes` to leave out of the roster although they are members")
+	listflag.Var(cmd.Flags(), &change.Admit, "admit", "`nodes` to put into the roster with the keys they have now")
+	listflag.Var(cmd.Flags(), &change.LeaveOut, "leave-out", "`nodes` to leave out of the roster although they are members")
 	cmd.Flags().Func("restart-within", "for how long after it was last heard a node gets its restart key back: a `time` from 1m to 168h, or never", func(text string) (err error) {
 		if change.Restart = fsm.NoRestart; text != "never" {
 			if change.Restart, err = time.ParseDuration(text); err != nil || change.Restart < fsm.MinRestart || change.Restart > fsm.MaxRestart {

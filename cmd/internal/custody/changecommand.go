@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -66,8 +67,8 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 		return env.PrintText(newCeremonyView(done.Ceremony), done.text(holders))
 	}
 	cmd.Flags().StringVar(&change.Reason, "reason", "", "begin the ceremony, for this reason")
-	cmd.Flags().StringArrayVar(&cards, "add", nil, "public card `file` of a new custodian (repeatable)")
-	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`names` of custodians who get no new share")
+	listflag.LinesVar(cmd.Flags(), &cards, "add", "public card `file` of a new custodian (repeatable)")
+	listflag.Var(cmd.Flags(), &change.Remove, "remove", "`names` of custodians who get no new share")
 	cmd.Flags().Uint32Var(&change.Threshold, "threshold", 0, "how many custodians are needed from then on; without it as many as now")
 	cmd.Flags().DurationVar(&change.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
 	registerDealing(cmd, &o, &change.Exception)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -44,7 +45,7 @@ If you are interrupted, run the same command again. See: conclave help new-custo
 		},
 	}
 	cmd.Flags().Uint32Var(&f.Threshold, "threshold", 0, "open the ceremony: how many custodians unseal")
-	cmd.Flags().StringArrayVar(&f.custodians, "custodian", nil, "public card `file` of a custodian (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &f.custodians, "custodian", "public card `file` of a custodian (repeatable)")
 	cmd.Flags().DurationVar(&f.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
 	registerDealing(cmd, &f.o, &f.Exception)
 	f.register(cmd)

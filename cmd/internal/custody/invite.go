@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -73,7 +74,8 @@ An administrator invites, or a custodian with --identity. A NAME is short, in sm
 	}
 	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the files")
 	cmd.Flags().StringVar(&note, "note", "", "when and where the ceremony is, and whom to call")
-	cmd.Flags().StringSliceVar(&addresses, "reach-at", nil, "`addresses` at which custodians reach the nodes, if not those that the nodes advertise")
+	listflag.Var(cmd.Flags(), &addresses, "reach-at",
+		"`addresses` at which custodians reach the nodes, if not those that the nodes advertise")
 	f.register(cmd)
 	return cmd
 }

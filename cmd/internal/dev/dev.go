@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/console"
@@ -44,7 +45,9 @@ func Command() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&opt.Dir, "dir", "", "where the cluster lives (default $XDG_STATE_HOME/conclave/dev)")
 	cmd.Flags().IntVar(&opt.Nodes, "nodes", 0, "how many nodes, 1 to 7 (default: as before, else 3)")
-	cmd.Flags().StringSliceVar(&opt.HSM, "hsm", nil, "soft, or softhsm for a PKCS#11 token of its own on each node;\none for all nodes or one for each, separated by commas (default: as before, else soft)")
+	listflag.Var(cmd.Flags(), &opt.HSM, "hsm",
+		"soft, or softhsm for a PKCS#11 token of its own on each node;\none for all nodes or one for each, separated by "+
+			"commas (default: as before, else soft)")
 	cmd.Flags().StringVar(&opt.Module, "softhsm-module", "", "path of SoftHSM's `libsofthsm2.so` (default: where distributions put it)")
 	_ = cmd.RegisterFlagCompletionFunc("hsm", cobra.FixedCompletions([]string{hsmSoft, hsmSoftHSM}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd

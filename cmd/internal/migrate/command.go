@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
@@ -61,7 +62,7 @@ Keys, classes, usage limits, client certificates and the lifecycle log carry ove
 	flags.StringVar(&from.file, "from", "", "the former node's configuration `file`, which names its data directory and its token")
 	flags.StringVar(&file, "config", "", "the new node's configuration `file`, with a data directory of its own")
 	flags.StringVar(&out, "out", "", "new `file` for the request to the custodians")
-	flags.StringArrayVar(&answers, "answer", nil, "`file` with a custodian's answer (repeatable)")
+	listflag.LinesVar(flags, &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	flags.BoolVar(&from.newCA, "new-ca", false, "do without the former node's token; every client then needs the new cluster's ca.crt")
 	flags.BoolVar(&from.skipUnapplied, "skip-unapplied", false, "leave out the last commands of the raft log that have no recorded result")
 	_ = cmd.MarkFlagRequired("from")

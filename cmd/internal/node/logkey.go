@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
@@ -123,7 +124,8 @@ type logKeyFlags struct {
 }
 
 func (f *logKeyFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.files, "log-key", nil, "`file` with the log key of a data directory in --log; without it the custodians' answers open that log (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &f.files, "log-key",
+		"`file` with the log key of a data directory in --log; without it the custodians' answers open that log (repeatable)")
 	cmd.Flags().StringVar(&f.of, "log-key-of", "", "with --rehearse and --answer: the `folder` usage or log of a node whose token is lost; only its file "+logkey.DepositFile+" is read")
 	cmd.Flags().StringVar(&f.out, "log-key-out", "", "new `file` for the log key of that node")
 	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -65,7 +66,7 @@ administrator (conclave ceremony appoint). Only who knows that nothing was revok
 	cmd.Flags().StringVar(&reason, "reason", "", "what has happened, for the custodians and the log")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
 	cmd.Flags().BoolVar(&complete, "complete", false, "nothing was revoked that this node has not heard of: hold no keys")
-	cmd.Flags().StringArrayVar(&answers, "answer", nil, "`file` with a custodian's answer (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }

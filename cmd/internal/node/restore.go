@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -104,8 +105,10 @@ opens. No key is used, the cluster runs on, and what this machine has of it is w
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
 	cmd.Flags().BoolVar(&complete, "complete", false, "nothing was revoked that the backup and --log do not have: hold only keys that cannot be restricted again")
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "restore nothing: only see whether every key in the backup opens")
-	cmd.Flags().StringArrayVar(&logs, "log", nil, "`file` with what was revoked after the backup, or a copy of the data directory of a node that cannot run any more (repeatable)")
-	cmd.Flags().StringArrayVar(&answers, "answer", nil, "`file` with a custodian's answer (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &logs, "log",
+		"`file` with what was revoked after the backup, or a copy of the data directory of a node that cannot run any more "+
+			"(repeatable)")
+	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	keys.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd

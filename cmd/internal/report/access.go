@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -107,7 +108,7 @@ Lines with the key * say who can change grants, and so can get every other right
 	out := cli.NewListing(env, c, "key who may through used last_used actions why", "key state who kind actions may through why rules needs used last_used count")
 	c.Flags().StringVar(&r.who, "who", "", "only this person's rights, or this @group's")
 	c.Flags().StringVar(&r.by, "by", "key", "order: key, or person")
-	c.Flags().StringSliceVar(&r.actions, "action", nil, "only these actions, such as sign,export")
+	listflag.Var(c.Flags(), &r.actions, "action", "only these actions, such as sign,export")
 	c.Flags().BoolVar(&r.unused, "unused", false, "only rights to use a key for which the usage logs show no use; USED says whether that is sure")
 	_ = c.RegisterFlagCompletionFunc("by", cobra.FixedCompletions([]string{"key", "person"}, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
