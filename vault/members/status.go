@@ -163,6 +163,9 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		Cluster: s.Cluster(), Leader: leader, Node: k.plane.Node, Roster: roster.Version, Gone: roster.Gone(s), LogSize: s.Tree().Size, Generation: s.Cluster().MasterGeneration,
 		Index: s.Applied(), Keys: s.CountKeys(), AdministratorsUntil: s.AdministratorsUntil(fsm.TimeOf(k.plane.Now())),
 	}
+	if s.HeldSince().IsZero() {
+		st.Cluster.Hold = nil // the last held key was released
+	}
 	st.Keys.Living -= len(s.Keys(fsm.OwnKeys, "", control.MaxPage))
 	st.Rotation = seal.ProgressOf(s)
 	if policy.Authorize(s, c, fsm.ReadCeremonies, fsm.Resource{}) == nil || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil {
