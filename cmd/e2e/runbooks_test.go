@@ -69,6 +69,12 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 		}
 		return errors.New("they do not")
 	})
+	eventually(t, 30*time.Second, "it can restart", func() error {
+		if o := c.admin.run(t, says(t, "upgrade.md", "node can-restart", "n1", n.id)...); o.code != 0 {
+			return errors.New(o.errors)
+		}
+		return nil
+	})
 	c.stop(t, n)
 	n.program = release
 	c.start(t, n)
@@ -85,6 +91,7 @@ func (c *ownCluster) upgraded(t *testing.T, old string) {
 	t.Helper()
 	first := c.nodes[0]
 	b := manual(t, "upgrade.md")
+	b.next("node can-restart")
 	b.next("health")
 	upgrade := func(n *member) {
 		c.install(t, n, program)

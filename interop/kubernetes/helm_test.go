@@ -268,6 +268,9 @@ func TestTheChartRuns(t *testing.T) {
 	t.Log("each pod comes back at another address, and the others unseal it")
 	for i, remove := range []func(){func() { page.Next("delete pod") }, func() { s.Run(t, "kubectl delete pod conclave-2") }, func() { s.Run(t, "kubectl delete pod conclave-0") }} {
 		rig.Eventually(t, "the restart keys", func() error { return restartKeysAreKept(s) })
+		rig.Eventually(t, "can-restart", func() error {
+			return says("can restart")(s.Try(fmt.Sprint("conclave node can-restart conclave-", (i+1)%3)))
+		})
 		remove()
 		r.syncAll()
 		r.alive(true, r.pods[(i+1)%3])

@@ -99,7 +99,7 @@ func sealCommand(e *Env) *cobra.Command {
 
 func nodeCommand(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "node", Short: "Nodes: list, admit, drain, remove"}
-	c.AddCommand(nodeToken(e), nodeList(e))
+	c.AddCommand(nodeToken(e), nodeList(e), nodeCanRestart(e))
 	for _, o := range nodeOrders {
 		c.AddCommand(nodeChange(e, o))
 	}

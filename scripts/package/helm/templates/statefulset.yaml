@@ -9,7 +9,9 @@ spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel # no pod gets ready without the others
-  updateStrategy: {type: RollingUpdate}
+  # Under Parallel, a rolling update can delete the last unsealed node, and the policy of an existing StatefulSet cannot be changed.
+  # So Kubernetes replaces no pod by itself: delete each one when "conclave node can-restart" allows it.
+  updateStrategy: {type: OnDelete}
   minReadySeconds: 15 # a node that was just unsealed hands its restart key to the others
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
@@ -87,7 +89,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: {{ div (int .Values.restartAfterSeconds) 10 }}
           {{- end }}
-          # Ready: it uses keys. So an update or a drain waits until the last node that it restarted is unsealed again.
+          # Ready: it uses keys. So a drain waits until the last node that it restarted is unsealed again.
           readinessProbe:
             exec: {command: [/conclave, health, --config, /etc/conclave/node.yaml, --service, serving]}
             periodSeconds: 5

@@ -1,0 +1,103 @@
+package advice
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
+// waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum) or Sealed.
+// It reads only fields that release 1f413370 reports too, because it is needed before the first node is upgraded.
+func CanRestart(s *vaultpb.StatusReply, id string) error {
+	refuse := func(k kind.Kind, why string) error {
+		return kind.New(k, fmt.Sprintf("do not restart node %s now: %s", id, why), map[string]string{kind.MetaTry: "conclave status"})
+	}
+	node := nodeNamed(s, id)
+	if node == nil {
+		return kind.New(kind.NotFound, fmt.Sprintf("there is no node %q", id), map[string]string{kind.MetaTry: "conclave node list"})
+	}
+	if why := quorumWithout(s, id); why != "" {
+		return refuse(kind.Unavailable, why)
+	}
+	if why := staysSealed(s, node); why != "" {
+		return refuse(kind.Sealed, "it would need custodians afterwards, because "+why)
+	}
+	for _, n := range s.GetNodes() {
+		// An unsealed node hands out its restart key again. A node that is down or sealed cannot.
+		if n.GetSealed() && slices.Equal(keepersOf(s, n), []string{id}) {
+			return refuse(kind.Sealed, fmt.Sprintf("it holds the only restart key of node %s, which is down or sealed", n.GetId()))
+		}
+	}
+	return nil
+}
+
+func nodeNamed(s *vaultpb.StatusReply, id string) *vaultpb.NodeStatus {
+	if i := slices.IndexFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetId() == id }); i >= 0 {
+		return s.GetNodes()[i]
+	}
+	return nil
+}
+
+// quorumWithout says why the other voters are no quorum, or returns "".
+func quorumWithout(s *vaultpb.StatusReply, id string) string {
+	leader := nodeNamed(s, s.GetLeader())
+	if leader == nil || s.GetLeaderless() != "" {
+		return "the cluster has no leader"
+	}
+	voters, left, missing := 0, 0, []string{}
+	for _, n := range s.GetNodes() {
+		if !n.GetVoter() {
+			continue
+		}
+		voters++
+		switch {
+		case n.GetId() == id:
+		case n.GetRole() == "unreachable", n.GetTerm() != leader.GetTerm(), n.GetStanding() == "no lease":
+			missing = append(missing, n.GetId())
+		default:
+			left++
+		}
+	}
+	if left > voters/2 {
+		return ""
+	}
+	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1)
+	if len(missing) > 0 {
+		why += "; not in contact with the leader: " + strings.Join(missing, ", ")
+	}
+	return why
+}
+
+// staysSealed says why the other nodes would not unseal a node, or returns "".
+func staysSealed(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) string {
+	switch {
+	case n.GetStanding() == fsm.StandingWitness.String():
+		return "" // a witness is never unsealed
+	case outOfService(n):
+		return "it is " + n.GetStanding()
+	case n.GetRestartTrouble() != "":
+		return quote.Line(n.GetRestartTrouble())
+	case n.GetSealed() && n.GetRole() != "unreachable":
+		return "it is sealed already"
+	case len(keepersOf(s, n)) == 0:
+		return "no unsealed node holds its restart key (see: conclave help restart)"
+	}
+	return ""
+}
+
+func outOfService(n *vaultpb.NodeStatus) bool {
+	return slices.Contains([]string{fsm.StandingDraining.String(), fsm.StandingDrained.String(), fsm.StandingRemoving.String()}, n.GetStanding())
+}
+
+// keepersOf returns the nodes that hold a node's restart key and can return it.
+func keepersOf(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) []string {
+	return slices.DeleteFunc(slices.Clone(n.GetRestartKeepers()), func(id string) bool {
+		return id == n.GetId() || nodeNamed(s, id).GetStanding() != fsm.StandingServing.String()
+	})
+}
