@@ -5,6 +5,7 @@ import (
 	"context"
 	"embed"
 	"html/template"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Prefix is that of all its paths.
@@ -264,7 +266,7 @@ func (v *visit) render(name string, f frame, data any) error {
 	}
 	v.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	v.w.WriteHeader(max(f.status, http.StatusOK))
-	_, _ = body.WriteTo(v.w) // who has hung up hears nothing
+	_, _ = io.WriteString(v.w, quote.Inert(body.String())) // who has hung up hears nothing
 	return nil
 }
 

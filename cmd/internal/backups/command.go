@@ -111,7 +111,7 @@ func (c *counted) Write(b []byte) (int, error) {
 
 // progress is for people at a terminal; a log file or a script is spared.
 func progress(stderr io.Writer) func(int64) {
-	f, ok := stderr.(*os.File)
+	f, ok := cli.Unfiltered(stderr).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return func(int64) {}
 	}

@@ -351,6 +351,6 @@ If it is not installed already, you can install it via your OS's package manager
 		if err := root.GenBashCompletionV2(&script, descriptions.Value.String() != "true"); err != nil {
 			return fmt.Errorf("making the script: %w", err)
 		}
-		return e.write(script.String() + bashWords)
+		return e.writeExact(script.String() + bashWords)
 	}
 }

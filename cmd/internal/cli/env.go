@@ -238,7 +238,7 @@ func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, fol
 }
 
 // Stderr is where progress and messages go.
-func (e *Env) Stderr() io.Writer { return e.deps.Stderr }
+func (e *Env) Stderr() io.Writer { return messages{e.deps.Stderr} }
 
 // say writes a message for people.
 func (e *Env) say(format string, args ...any) {
@@ -373,7 +373,7 @@ func (e *Env) Ask(ctx context.Context, question string) (string, error) {
 
 // Fit breaks a text between words where w ends, if that is a terminal. The text has no line break at its end, and gets none.
 func Fit(w io.Writer, text string) string {
-	if f, ok := w.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) {
+	if !isTerminal(Unfiltered(w)) {
 		return text
 	}
 	return strings.TrimSuffix(wrapped(text, columns(w)), "\n")

@@ -178,7 +178,7 @@ func wrapped(text string, wide int) string {
 
 // columns of a terminal; other readers get 80.
 func columns(w io.Writer) int {
-	if f, ok := w.(*os.File); ok {
+	if f, ok := Unfiltered(w).(*os.File); ok {
 		if wide, _, err := term.GetSize(int(f.Fd())); err == nil && wide > 0 {
 			return min(wide, 120) // longer lines are hard to read
 		}

@@ -140,7 +140,7 @@ func (m manifest) print(e *Env) error {
 		}
 		all = append(all, text[len(head):]...)
 	}
-	return e.write(string(all))
+	return e.writeExact(string(all))
 }
 
 const (

@@ -225,13 +225,6 @@ func (e *Env) printField(o object) error {
 	return e.printTree(value)
 }
 
-func (e *Env) write(text string) error {
-	if _, err := e.deps.Stdout.Write([]byte(text)); err != nil {
-		return fmt.Errorf("writing to stdout: %w", err)
-	}
-	return nil
-}
-
 // lookUp follows a path: names and list positions from 0, with dots between. The whole rest of the path is tried as
 // a name first, so that a label whose name has dots can be reached.
 func lookUp(v any, path string) (any, error) {

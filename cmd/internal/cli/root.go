@@ -106,7 +106,7 @@ Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
 	root.Flags().Bool("version", false, "show this program's version; conclave version shows what it was built from")
 	root.SetIn(d.Stdin)
 	root.SetOut(d.Stdout)
-	root.SetErr(d.Stderr)
+	root.SetErr(env.Stderr())
 	env.globalFlags(root.PersistentFlags())
 	root.AddCommand(
 		keyCommand(env), classCommand(env), signCommand(env), verifyCommand(env), macCommand(env), verifyMacCommand(env),

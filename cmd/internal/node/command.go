@@ -52,7 +52,8 @@ func ServerCommand(version string) *cobra.Command {
 				defer stop()
 			}
 			signal.Ignore(syscall.SIGPIPE) // when the reader of the log is gone, the node stays
-			out := newLogWriter(cmd.ErrOrStderr(), newLogger(cfg.Log, cmd.ErrOrStderr()))
+			stderr := cli.Unfiltered(cmd.ErrOrStderr()) // the log escapes values itself
+			out := newLogWriter(stderr, newLogger(cfg.Log, stderr))
 			defer out.flush()
 			log := newLogger(cfg.Log, out)
 			defer outliveTerminal(log)()

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // maxAnswer bounds what is read as an answer; passphrases and PINs are far shorter.
@@ -86,7 +87,7 @@ func Secret(ctx context.Context, question string) ([]byte, error) {
 	}
 	// Ceremonies ask one question after the other, and compute between them. What was typed before this one stood there answers nothing that the person has read.
 	_ = unix.IoctlSetInt(int(tty.Fd()), unix.TCFLSH, unix.TCIFLUSH) // fails only where there is no terminal, and then asking fails, too
-	_, err = fmt.Fprintf(tty, "%s: ", strings.ReplaceAll(question, "\n", "\r\n"))
+	_, err = fmt.Fprintf(tty, "%s: ", strings.ReplaceAll(quote.Inert(question), "\n", "\r\n"))
 	var answer []byte
 	if err == nil {
 		answer, err = Await(ctx, func() ([]byte, error) { return readHidden(tty) })
