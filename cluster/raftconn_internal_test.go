@@ -29,6 +29,9 @@ func mpMap(n byte, rest string) string { return string([]byte{0x80 | n}) + rest 
 func rpc(kind byte, body string) string { return string([]byte{kind}) + body }
 
 func TestRaftMessagesHaveLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	entry := func(size int) string {
 		return mpMap(1, mpStr("Data")+mpSized(0xdb, uint32(size), strings.Repeat("d", size)))
 	}
@@ -110,6 +113,9 @@ func follow(said io.Reader, budget *raftBudget) (string, error) {
 
 // TestRaftMemoryIsCounted: what is declared is charged when it is declared, to one peer, and given back.
 func TestRaftMemoryIsCounted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	b := newRaftBudget()
 	half := rpc(0, mpMap(1, mpStr("Entries")+mpSized(0xdd, raftEntries, strings.Repeat(
 		mpMap(1, mpStr("Data")+mpSized(0xdb, MaxEntryBytes, strings.Repeat("d", MaxEntryBytes))), raftEntries-1))))

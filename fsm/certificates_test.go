@@ -146,6 +146,9 @@ func TestAGrantEndsWithItsIssuer(t *testing.T) {
 // TestAGrantEndsWithItsCertificate: what was revoked does not come back, neither while its request is remembered nor when that has been forgotten, and nor when there is no room for
 // certificates that are good for nothing.
 func TestAGrantEndsWithItsCertificate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s, e := employed(t)
 	s.must(fsm.RevokeCertificates{Serial: "e1", Reason: "left"})
 	if r, events := s.applyEntry(e); !r.Repeat || len(events) > 0 || s.recorded("e1").RevokedAt == 0 {

@@ -115,6 +115,9 @@ func TestLimitOfNodesAndTokens(t *testing.T) {
 
 // TestLimitOfRequests: who has made many writes makes no more for a while, and can still take out of use, unseal and appoint.
 func TestLimitOfRequests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := cluster(t, true)
 	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ed25519", Material: material(1)})
 	spent := 0

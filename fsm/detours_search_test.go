@@ -32,6 +32,9 @@ var stops = []stop{
 // TestNoWayRoundAStop plays every short history of a key, then a stop, then every short sequence of commands. None gives a use back unless it has asked both
 // for the right to the action that ends the stop and for its approval. A new command about keys belongs in moves.
 func TestNoWayRoundAStop(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	history, ways := 2, 2
 	if os.Getenv("CONCLAVE_LONG") == "1" {
 		history, ways = 3, 3

@@ -23,13 +23,11 @@ func newSandbox(t *testing.T) sandbox {
 	if err := os.CopyFS(filepath.Join(string(s), "scripts", "test"), os.DirFS("test")); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"test.sh", "dear.txt"} {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.add(t, "scripts/"+name, string(text))
+	text, err := os.ReadFile("test.sh")
+	if err != nil {
+		t.Fatal(err)
 	}
+	s.add(t, "scripts/test.sh", string(text))
 	for _, dir := range []string{"cluster", "fsm", "hsm", "vault", "transport"} {
 		s.add(t, dir+"/doc.go", "package "+dir+"\n")
 	}
@@ -110,6 +108,33 @@ func TestAHeavyProductIsNeverSelected(t *testing.T) {
 	for _, file := range []string{"interop/new/new_test.go", "scripts/test.sh"} {
 		if got := strings.Fields(s.plan(t, "-- "+file)); slices.Contains(got, "heavy") || !slices.Contains(got, "light") {
 			t.Errorf("%s selects %s", file, got)
+		}
+	}
+}
+
+// A test that skips itself under -short and is not found would never run.
+func TestSlowTestsAreFound(t *testing.T) {
+	t.Parallel()
+	function := func(name, reason string) string {
+		return fmt.Sprintf("func %s(t *testing.T) {\n\tt.Parallel()\n\tif testing.%s {\n\t\t%s\n\t}\n}\n", name, "Short()", reason)
+	}
+	const list = `. scripts/test/parts.sh; module=m; slow_tests 2>&1 || echo failed`
+	s := newSandbox(t)
+	s.add(t, "fsm/a_test.go", function("TestSlow", `t.Skip("slow")`)+function("TestShorter", "rounds = 1")+
+		"func TestOther(t *testing.T) {\n\tt.Skip()\n}\n"+function("TestRaced", `t.Skip("the part race runs it")`))
+	s.add(t, "cmd/e2e/a_test.go", function("TestEndToEnd", "t.SkipNow()"))
+	s.add(t, "cmd/a/a_test.go", "func TestScripts(t *testing.T) {\n}\n")
+	s.add(t, "cmd/a/testdata/long.txtar", "# a comment\n[short] skip slow\n")
+	s.add(t, "cmd/a/testdata/quick.txtar", "exec true\n")
+	if got, want := s.bash(t, list), "m/cmd/a TestScripts/long\nm/fsm TestSlow\n"; got != want {
+		t.Errorf("got:\n%swant:\n%s", got, want)
+	}
+	s.add(t, "hsm/a_test.go", function("helper", "t.SkipNow()"))
+	s.add(t, "vault/testdata/orphan.txtar", "[short] skip\n")
+	got := s.bash(t, list)
+	for _, want := range []string{"hsm/a_test.go:4: ", "vault/testdata/orphan.txtar: ", "failed"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in:\n%s", want, got)
 		}
 	}
 }

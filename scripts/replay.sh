@@ -31,6 +31,7 @@ cp -R fsm cluster go.mod go.sum "$work/current"
 build() {
   cp fsm/transcript_test.go fsm/testdata/replay/*.go "$work/$1/fsm"
   sed -i -E 's/^func \(m \*Machine\) (Apply|ApplyAlone)\(/func (m *Machine) unobserved\1(/' "$work/$1/fsm/machine.go"
+  sed -i '/t\.Skip("slow/d' "$work/$1"/fsm/*_test.go # -short only shortens the property tests here; $skip says what is left out
   (cd "$work/$1" && go test -vet=off -c -o fsm.test ./fsm)
 }
 

@@ -10,11 +10,10 @@
 #   ./scripts/test.sh race e2e          only these parts; `interop` stands for the products in interop/
 #   ./scripts/test.sh parts             describes every part
 #
-# With CONCLAVE_LONG=1 the parts have their long forms, which take hours. The script needs Go. It installs the Debian packages that the
-# tests need, and says so. Where a Docker engine answers, the cluster is tested in containers too.
+# With CONCLAVE_LONG=1 the parts have their long forms, which take hours. The script needs Go. It calls scripts/packages.sh, which
+# installs the Debian packages that the tests need, and says so. Where a Docker engine answers, the cluster is tested in containers too.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-. scripts/test/debian.sh
 . scripts/test/parts.sh
 . scripts/test/products.sh
 . scripts/test/changes.sh

@@ -192,6 +192,9 @@ func TestADenialIsALine(t *testing.T) {
 
 // TestTheDoorAllocatesTwice: the call's context, and that of the usage log. It stands in the way of every use of a key.
 func TestTheDoorAllocatesTwice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it counts allocations, and the quick run compiles without inlining")
+	}
 	s := &Server{rates: ample(), door: talking(io.Discard)}
 	ctx, info := ada(t.Context()), &grpc.UnaryServerInfo{FullMethod: "/m"}
 	var message any = &vaultpb.SignRequest{Name: "payments/eu"}

@@ -77,7 +77,7 @@ func removable(t *testing.T) (binary string) {
 // TestEveryRuleIsNeeded: without any one of them the promise is broken, and the tests that hold it say so.
 func TestEveryRuleIsNeeded(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds the package anew; the part race runs it whenever that changes")
+		t.Skip("slow: it builds the package again")
 	}
 	binary := removable(t)
 	run := func(rule, test string) (string, error) {

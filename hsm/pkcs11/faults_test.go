@@ -232,6 +232,9 @@ func TestADeviceThatFailsIsNotTheDatasFault(t *testing.T) {
 // TestADeviceThatCannotSignIsNotTheKeysFault: opening a key makes it sign. A device that has unlearnt that is told from a key that is none by
 // a key that is known to be good.
 func TestADeviceThatCannotSignIsNotTheKeysFault(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	d := newDevice(t)
 	const bindingMAC = 1 // the first C_Sign of an opening
 	for _, row := range d.Capabilities() {

@@ -83,6 +83,9 @@ func crashAt(token *pkcs11.Token, n int) (happened *int) {
 // TestCrashes: wherever a change of the kept master is cut off, the next start finds the old one, the new one or, where that
 // was the aim, none; never a mix, and nothing beside it.
 func TestCrashes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, c := range map[string]struct {
 		run  func(*testing.T, *pkcs11.Token) error
 		want []uint32 // generations; 0: none

@@ -30,6 +30,9 @@ func withManners(t *testing.T, manners ...string) (module string) {
 
 // TestOtherDevices: RFC 5649 is found under each number that a device may have it under, and secret keys get in where plain bytes may not.
 func TestOtherDevices(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, manners := range map[string][]string{
 		"PKCS#11 3.1":  {"KEY_WRAP=0x210B"},
 		"AWS CloudHSM": {"KEY_WRAP=0x8000216F"},
@@ -61,6 +64,9 @@ func TestOtherDevices(t *testing.T) {
 
 // TestMastersOfAnotherDevice: with the manners of Thales Luna in its FIPS mode, which has both.
 func TestMastersOfAnotherDevice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	module := withManners(t, "KEY_WRAP=0x80000171", "NO_PLAIN_SECRETS")
 	hsmtest.Run(t, func(t *testing.T) (hsm.Token, keyuse.Port) {
 		opt := unmade(t)

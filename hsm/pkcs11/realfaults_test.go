@@ -162,6 +162,9 @@ func TestSessionsLost(t *testing.T) {
 
 // TestOtherTokenInItsPlace: another serial is never logged in to; the same serial with other keys is refused for good.
 func TestOtherTokenInItsPlace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Run("another serial", func(t *testing.T) {
 		d := newDevice(t)
 		folder := tokenFolder(t, d.opt.Label)

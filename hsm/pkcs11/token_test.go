@@ -99,6 +99,9 @@ func wantObjects(t *testing.T, token *pkcs11.Token, when string, want ...[]strin
 
 // TestNothingIsLeftOver: the test at the start leaves nothing, nor do a master session, keys, agreements and refusals.
 func TestNothingIsLeftOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, _ := create(t)
 	wantObjects(t, token, "after the start", nodeObjects)
 	importInto(t, token, 1, nil)
@@ -190,6 +193,9 @@ func TestCapabilities(t *testing.T) {
 
 // TestMixedCluster: what one backend wraps the other opens, and each verifies what the other made.
 func TestMixedCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	device, _ := create(t)
 	embedded, err := soft.Create(filepath.Join(t.TempDir(), "token"), pin, cheapPIN)
 	if err != nil {

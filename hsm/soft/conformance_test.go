@@ -44,7 +44,12 @@ func TestTransport(t *testing.T) {
 	hsmtest.RunTransport(t, openForSuite)
 }
 
-func TestMaterial(t *testing.T) { hsmtest.RunMaterial(t, openForSuite) }
+func TestMaterial(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	hsmtest.RunMaterial(t, openForSuite)
+}
 
 // TestEveryAlgorithmIsUsable: the embedded token lacks nothing, and a failed probe shows here.
 func TestEveryAlgorithmIsUsable(t *testing.T) {

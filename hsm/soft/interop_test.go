@@ -181,6 +181,9 @@ func TestOpenSSLVerifies(t *testing.T) {
 
 // TestOpenSSLKeys: keys that openssl made open in the token, its signatures verify, and what the token signs with them openssl takes.
 func TestOpenSSLKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, m := unsealed(t)
 	for alg := range opensslKeys {
 		if alg.Family() != hsm.FamilySign {

@@ -56,7 +56,7 @@ choose_for() {
   local go='^(cmd/(conclave|e2e|internal|manual)|cluster|fsm|hsm|vault|transport|scripts)/.*\.go$|^go\.'
   local releases='^cmd/e2e/releases/'
 
-  if touches '^\.ci/|^scripts/test\.sh$|^scripts/test/(parts|changes|run)\.sh$'; then
+  if touches '^\.ci/|^scripts/(test|packages)\.sh$|^scripts/test/((parts|changes|run)\.sh|slow\.awk)$'; then
     choose_everything
     return
   fi
@@ -81,7 +81,7 @@ choose_for() {
   ! touches '\.proto$|\.pb\.go$|openapi|^buf|^scripts/(generate|test/googleapis|tools/(buf|protoc-|grpc-gateway))' || parts+=(generate)
   ! touches "$go" || parts+=(vet)
   ! touches "$go|^scripts/tools/staticcheck/" || parts+=(static)
-  ! touches "$go|^(cmd/internal|cluster|fsm|hsm|vault|transport)/(.*/)?testdata/|^cmd/manual/|^scripts/dear" || parts+=(dear)
+  ! touches "$go|^(cmd/internal|cluster|fsm|hsm|vault|transport)/(.*/)?testdata/|^cmd/manual/" || parts+=(dear)
   ! touches_code '^(transport/(client|vaultpb|kind)|fsm/warrant)/|\.proto$|^buf|^go\.' &&
     ! touches '^scripts/(api\.sh|test/(released|googleapis)|tools/(buf|apidiff)/)' || parts+=(api)
   ! touches "^fsm/.*(\.go$|testdata/)|^go\.|^scripts/replay|$releases" || parts+=(replay)
@@ -112,7 +112,7 @@ packages_of() {
 }
 
 touches_product() {
-  local name package=${row[$1.package]} own='^scripts/test/(products|debian)\.sh$'
+  local name package=${row[$1.package]} own='^scripts/test/products\.sh$'
   [ -z "${row[$1.only]:-}" ] || return 1
   for name in ${row[$1.covers]:-}; do ! touches_code "^$name" || return 0; done
   for name in ${row[$1.pages]:-}; do own+="|^cmd/manual/$name\.md$"; done

@@ -20,7 +20,7 @@ declare -A what=(
   [upgrade]="a cluster of the last release is upgraded node by node, under load"
   [migrate]="a cluster that release f15aee9 wrote is migrated"
   [compose]="the cluster in containers"
-  [dear]="the tests that compute for long, which scripts/dear.txt lists"
+  [dear]="the slow tests, which skip themselves under -short"
   [portable]="the program without cgo, and the erasing of temporaries"
   [race]="the packages with the race detector; the tests of fsm reach 95 % of it"
   [soaks]="tokens with thousands of open keys leak nothing"
@@ -29,17 +29,6 @@ declare -A what=(
 
 # These parts only compute, and have no deadlines in real time. They can run at the lowest priority beside parts that mostly wait.
 background=(vet static lint api replay full release)
-
-# The Debian packages that every part may use.
-common_packages=(
-  git                                    # some tests make repositories
-  gcc libc6-dev:/usr/include/stdlib.h    # PKCS#11 and the race detector; gcc only recommends the headers
-  openssl oathtool gpgv                  # other implementations, which check signatures, keys and second factors
-  curl python3:/usr/bin/python3          # the manual calls the API with them
-  softhsm2:softhsm2-util                 # the PKCS#11 token that everything runs on, too
-  openssh-client:ssh-keygen              # a release is signed, and its signature verified
-  'libnss3:/usr/lib/*/libsoftokn3.so'    # a PKCS#11 module that does not enforce what it promises and must be refused
-)
 
 module=github.com/conclave-vault/conclave
 node=$module/cmd/internal/node
@@ -72,8 +61,20 @@ packages() { echo "$node"; go list ./... | grep -v -e "^$node$" -e /cmd/e2e; }
 # raced_packages prints those for the race detector.
 raced_packages() { if [ -z "$raced" ]; then packages; else packages | grep -xF "$raced"; fi; }
 
-# dear matches the tests of scripts/dear.txt, for -run and -skip.
-dear=$(grep '^Test' scripts/dear.txt | sed 's|/|$/^|; s|.*|^&$|' | paste -sd '|')
+# slow_tests prints "PACKAGE TEST" for each test that skips itself under -short. The part "dear" runs these. A test does so with
+#
+#   if testing.Short() { t.Skip("slow") }    in the test function itself, or
+#   [short] skip slow                        in a file testdata/NAME.txtar, which is then TestScripts/NAME.
+#
+# Add that to a test that takes more than about a second of a core, unless it checks one of Conclave's central promises.
+# A test whose message says "the part race runs it" is left to that part. The end-to-end tests have parts of their own.
+slow_tests() {
+  find cluster cmd fsm hsm scripts transport vault \( -path cmd/e2e -o -path cmd/conclave-acme \) -prune -o \
+    \( -name '*_test.go' -o -name '*.txtar' \) -print | sort | xargs awk -v module="$module" -f scripts/test/slow.awk
+}
+
+# matching reads what slow_tests prints, and prints a pattern for -run and -skip.
+matching() { cut -d ' ' -f 2 | sed 's|/|$/^|; s|.*|^&$|' | sort -u | paste -sd '|'; }
 
 # The quick run has these end-to-end tests whole, and the short form of TestCommon.
 first_hour=(TestSealedUntilCustodiansCome TestEveryPageIsPlayed)
@@ -95,7 +96,7 @@ part_test() {
   GOFLAGS=$hurried
   go build ./cmd/internal/... # once, for both
   gotest -count=1 -short -parallel 4 -run "$(exactly TestCommon "${first_hour[@]}")" ./cmd/e2e &
-  packages | xargs go test -p $(($(nproc) + 1)) -vet=off -timeout "$limit" -short -skip "^TestSoak\$|$dear" || code=1
+  packages | xargs go test -p $(($(nproc) + 1)) -vet=off -timeout "$limit" -short -skip '^TestSoak$' || code=1
   wait $! || code=1
   return $code
 }
@@ -174,20 +175,17 @@ part_compose() {
     echo "reason: no Docker engine answers: $found"
     return 0
   fi
-  docker compose version >/dev/null 2>&1 || install_packages docker-compose
+  docker compose version >/dev/null 2>&1 || ./scripts/packages.sh install docker-compose
   gotest -count=1 -v ./cmd/e2e/compose/... 2>&1 | tee "$log" && grep -q '^--- PASS: TestContainers ' "$log" ||
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
 
-# A name that matches nothing is a mistake. What the part "race" runs whole is not run twice; of fsm it leaves these tests out.
+# What the part "race" runs whole is not run twice; of fsm it leaves these tests out.
 part_dear() {
-  local name dirs=''
-  for name in $(grep '^Test' scripts/dear.txt); do
-    dirs+=$(git grep -l "^func ${name%/*}(")$'\n' && [[ $name != */* || -n $(git ls-files "*/${name#*/}.txtar") ]] ||
-      { echo "scripts/dear.txt names $name, and there is no such test"; return 1; }
-  done
-  sed -n "s|/[^/]*\$||; s|^.|$module/&|p" <<<"$dirs" | grep -v /cmd/e2e | sort -u |
-    { grep -vxF "$(grep -vxF "$fsm" <<<"$raced")" || true; } | xargs -r go test -vet=off -timeout "$limit" -run "$dear"
+  local tests
+  tests=$(slow_tests)
+  cut -d ' ' -f 1 <<<"$tests" | sort -u | { grep -vxF "$(grep -vxF "$fsm" <<<"$raced")" || true; } |
+    xargs -r go test -vet=off -timeout "$limit" -run "$(matching <<<"$tests")"
 }
 
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
@@ -217,7 +215,7 @@ part_race() {
 
 # covered: the tests of what reviewers trust first reach at least 95 % of its statements. Only there, because the detector slows counters.
 covered() {
-  gotest -race -cover -skip "$dear" "$fsm" | awk '
+  gotest -race -cover -skip "$(slow_tests | grep "^$fsm " | matching)" "$fsm" | awk '
     { print }
     { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }
     END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }'
@@ -239,8 +237,9 @@ part_product() {
   local found run=. skip=() install unpack
   read -ra install <<<"${row[$1.install]:-}" # unlike word splitting, this leaves their patterns alone
   read -ra unpack <<<"${row[$1.unpack]:-}"
-  install_packages "${install[@]}"
-  unpack_packages "${unpack[@]}"
+  ./scripts/packages.sh install "${install[@]}"
+  PATH=$PATH:$(./scripts/packages.sh path)
+  ./scripts/packages.sh unpack "${unpack[@]}"
   if [ -n "${row[$1.containers]:-}" ] && { ! found=$(engine) || [ "$(id -u)" -ne 0 ]; }; then
     skip=(${row[$1.containers]})
     echo "${skip[*]}: NOT RUN"

@@ -7,7 +7,7 @@
 #   covers      the code of its protocol: beginnings of paths. A change of that code selects the part.
 #   pages       the manual pages whose examples it runs
 #   tools       the programs in interop/tools that it builds
-#   install     Debian packages to install, as debian.sh describes them
+#   install     Debian packages to install, as scripts/packages.sh describes them
 #   unpack      Debian packages of servers, which are only unpacked
 #   containers  those of its tests that need root and a Docker engine
 #   only=all    for a product too heavy for CI: only `./scripts/test.sh all` or its own name runs it

@@ -42,7 +42,7 @@ run_chosen() {
   work=$(mktemp -d) background_pid=''
   trap '[ -z "$background_pid" ] || kill -- "-$background_pid" 2>/dev/null || true; rm -rf "$work"' EXIT
   : >"$work/times"
-  install_packages "${common_packages[@]}"
+  ./scripts/packages.sh
   go version
 
   # Tests of real clusters mostly wait, so parts that only compute use the time that they leave.

@@ -241,6 +241,9 @@ func (w *world) imports(code int, who, path string, secret []byte, more ...strin
 
 // TestImportedVersions: who adds one could rewrap old data to it and read that, so he needs the right to decrypt. And Vault ignores a context where a key is not derived.
 func TestImportedVersions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := start(t)
 	w.imports(204, "mover", "keys/k/import", []byte(rand.Text()+"padded"))
@@ -324,6 +327,9 @@ func TestADenyOnOneContextForbidsAnImportedVersion(t *testing.T) {
 
 // TestWhoMayNotUseAKeyImportsNoVersionOfIt: he would sign, or agree on secrets, at home.
 func TestWhoMayNotUseAKeyImportsNoVersionOfIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := start(t)
 	for _, algorithm := range []string{"ecdsa-p256", "ecdh-p256", "hmac-sha256"} {

@@ -48,6 +48,9 @@ func full(t testing.TB) (*ceremony.Identity, ceremony.Share) {
 func noPassphrase() ([]byte, error) { return nil, errors.New("asked for a passphrase") }
 
 func TestIdentityFileRoundTrip(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, phrase := range map[string]string{"clear": "", "encrypted": "correct horse"} {
 		t.Run(name, func(t *testing.T) {
 			id, share := full(t)

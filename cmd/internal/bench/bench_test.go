@@ -27,6 +27,9 @@ func call(t *testing.T, args ...string) (out, progress bytes.Buffer, err error) 
 
 // TestMeasuresEveryAlgorithm: each row has figures that came from somewhere, and nothing stays in the temporary folder.
 func TestMeasuresEveryAlgorithm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Setenv("TMPDIR", t.TempDir())
 	out, progress, err := call(t, "hsm", "--time", "50ms", "-o", "json")
 	if err != nil {

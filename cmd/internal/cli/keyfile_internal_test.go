@@ -53,6 +53,9 @@ type pair struct{ file, public []byte }
 
 // TestPublicHalfOfAnother: a private key with its own public half comes in, in every form that has one, and with another's does not.
 func TestPublicHalfOfAnother(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	check := func(alg hsm.Algorithm, what string, make func() pair) {
 		mine, other := make(), make()
 		if err := takes(alg, mine.file); err != nil {

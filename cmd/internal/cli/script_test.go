@@ -97,6 +97,10 @@ type testCluster struct {
 
 func setup(env *testscript.Env) error {
 	t := env.T().(testing.TB)
+	script, err := os.ReadFile(filepath.Join("testdata", filepath.Base(t.Name())+".txtar"))
+	if err == nil && testing.Short() && bytes.HasPrefix(script, []byte("[short] skip")) {
+		return nil // the script is about to skip itself, so it needs no cluster
+	}
 	var names []fsm.NodeID
 	if list, err := os.ReadFile(filepath.Join(env.WorkDir, "nodes")); err == nil {
 		for _, name := range strings.Fields(string(list)) {

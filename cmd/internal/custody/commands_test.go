@@ -163,6 +163,9 @@ func TestCustodianNewNeverOverwrites(t *testing.T) {
 
 // TestPassphrases has few encryptions: each takes seconds under the race detector.
 func TestPassphrases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := &terminal{t: t}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "alice.id")
@@ -198,6 +201,9 @@ func TestPassphrases(t *testing.T) {
 
 // TestAPassphraseIsChanged, also where there was none: a share cannot be replaced, so its file must not stay open to everybody.
 func TestAPassphraseIsChanged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := &terminal{t: t}
 	dir := t.TempDir()
 	path, weak, first, second := filepath.Join(dir, "alice.id"), filepath.Join(dir, "weak"), filepath.Join(dir, "first"), filepath.Join(dir, "second")

@@ -37,6 +37,9 @@ func (w *world) anchored(ids ...fsm.NodeID) {
 
 // TestUsageLogsAreAnchored: in one entry, at most once a minute, never while idle, and without a node that is away. A node whose end was cut off says so, and goes on.
 func TestUsageLogsAreAnchored(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		first := w.unsealed(3)

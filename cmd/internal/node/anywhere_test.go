@@ -41,6 +41,9 @@ func TestAKeyCreatedThroughOneNodeSignsAtOnceThroughAnother(t *testing.T) {
 
 // TestARotatedKeyServesAtOnceEverywhere: what one node made with a version of a moment ago, every other node verifies and opens.
 func TestARotatedKeyServesAtOnceEverywhere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "signing", hsm.ECDSAP256)

@@ -20,6 +20,9 @@ import (
 
 // TestANodeSavesBackups: as its configuration says, with what was restricted since within a minute, and every node's status shows it.
 func TestANodeSavesBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		dir := t.TempDir()
 		w.backups = map[fsm.NodeID]config.Backup{"n2": {Every: time.Hour, Directory: dir, Keep: 1}}

@@ -68,6 +68,9 @@ func (w *world) uses(p *process, name fsm.KeyName) fsm.Uses {
 
 // TestNodesSpendABudgetTogether: whoever hammers until it is refused, exactly the limit is done; so nobody spent what another had.
 func TestNodesSpendABudgetTogether(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, exact := range map[string]bool{"in blocks": false, "exact": true} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -247,6 +250,9 @@ func (p *process) over() bool {
 // TestADeadNodesBlockLapses: nobody needs to restart it. What it had counts in this window, because nobody knows what it spent, and is usable again in the
 // next one, where without the lapse it would count once more.
 func TestADeadNodesBlockLapses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		w.alter = func(_ *process, c *vault.Config) { c.Peers = mourned{c.Peers, w} }
 		first := w.unsealed(3)

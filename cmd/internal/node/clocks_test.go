@@ -34,6 +34,9 @@ func (w *world) confirms(p *process, ahead time.Duration) error {
 // TestClocksThatAllJump: years that never were bring nothing about, whoever leads and however often nodes are started, until the clocks are right again
 // or somebody says that they are. Everything else goes on.
 func TestClocksThatAllJump(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const jump = 300 * 24 * time.Hour // within the life of certificates
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
@@ -117,6 +120,9 @@ func (w *world) wake() {
 // TestAClusterThatWasOff: a night is caught up with by itself. After a week somebody has to look at the clock, unless the cluster was up all the time and had
 // nothing to say.
 func TestAClusterThatWasOff(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, c := range []struct {
 		name      string
 		idle, off time.Duration
@@ -155,6 +161,9 @@ func TestAClusterThatWasOff(t *testing.T) {
 // TestALogThatIsAheadIsToldOf: all machines boot with clocks that are hours ahead, which looks like a night's outage, and then get the right time. No confirmation takes the log's
 // time back, so the alarm stays for as long as ordinary requests are refused.
 func TestALogThatIsAheadIsToldOf(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const off = 15 * time.Minute
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
@@ -219,6 +228,9 @@ func TestNodesHaveValidCertificatesAfterAnOutage(t *testing.T) {
 
 // TestClocksThatWereWrongForAMinute: what nodes show was signed while all clocks were wrong. Within a minute after they are right again clients take it, whatever the clocks said before.
 func TestClocksThatWereWrongForAMinute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, off := range map[string]time.Duration{"ahead": 11 * 24 * time.Hour, "behind": -60 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

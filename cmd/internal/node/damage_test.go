@@ -81,8 +81,11 @@ var victimFiles = []string{
 }
 
 // TestDisksThatLie damages each file of a data directory in each way, on one node and on two. An acknowledged suspension holds whatever happens; and the node is mended by the
-// others, or says what to do. The short form damages each file once.
+// others, or says what to do.
 func TestDisksThatLie(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		w.files, w.persistent = true, true
 		w.tune = func(c *cluster.Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 8, 4, time.Second }
@@ -93,13 +96,10 @@ func TestDisksThatLie(t *testing.T) {
 			w.toggle()
 			w.toggle()
 		}
-		for i, file := range victimFiles {
+		for _, file := range victimFiles {
 			ways, nodes := []string{"lost", "cut", "flipped", "older"}, [][]fsm.NodeID{{"n2"}, {"n2", "n3"}}
 			if strings.HasSuffix(file, "snapshots") || file == "log" { // a folder
 				ways = []string{"lost", "older"}
-			}
-			if testing.Short() {
-				ways, nodes = ways[i%len(ways):][:1], nodes[i%2:][:1]
 			}
 			for _, how := range ways {
 				for _, victims := range nodes {

@@ -14,6 +14,9 @@ import (
 
 // TestDestroyedMeansGoneOnSoftHSM: the same proof, with the leader and the sealed node on a PKCS#11 module.
 func TestDestroyedMeansGoneOnSoftHSM(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		module, err := token.FindSoftHSM(token.SoftHSMModules)
 		w.must(err)

@@ -178,6 +178,9 @@ func (w *world) faults(id fsm.NodeID, at func(context.Context, string) error) {
 
 // TestTheLeaderDiesInADestruction of two keys at once, around each change of its token. No receipt of its is in until it is back and has erased. cluster has the steps between.
 func TestTheLeaderDiesInADestruction(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, step := range []string{"before begin", "after begin", "before end", "after end"} {
 		t.Run(step, func(t *testing.T) {
 			inWorld(t, func(w *world) {

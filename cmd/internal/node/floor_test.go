@@ -81,6 +81,9 @@ func size(p *process) uint64 { return p.replica.State().Tree().Size }
 
 // TestOldEventsLeaveTheNodes, while one node is away. It comes back by a snapshot, another one joins, and both prove what is left. The archive proves the rest.
 func TestOldEventsLeaveTheNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		w.tune, w.persistent = compacting, true
 		w.shortening(keepEvents, "n1", "n2", "n3", "n4")

@@ -216,6 +216,9 @@ func (w *world) adds() {
 
 // TestARunawayWriter takes every block that a node lets go of, at once. Orders go on all the same, because the files that they grow have theirs already.
 func TestARunawayWriter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	withMounts(t, func(t *testing.T) {
 		disks := mountDisks(t, 3)
 		inWorld(t, func(w *world) {

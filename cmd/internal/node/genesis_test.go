@@ -45,6 +45,9 @@ func TestAMismatchingRevealAborts(t *testing.T) {
 
 // TestAMissingRevealEndsWithTheCeremonysTime, and until then nobody can start another over it.
 func TestAMissingRevealEndsWithTheCeremonysTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		s := w.convene(first, time.Minute)

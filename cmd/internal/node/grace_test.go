@@ -133,6 +133,9 @@ func (g *graced) outlasts(lost *process, told *control.PendingError, late time.D
 
 // TestWithoutAQuorumOnlyTheNamedDecrypt, and for the time of their class only.
 func TestWithoutAQuorumOnlyTheNamedDecrypt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		length := 12 * time.Minute
 		if os.Getenv("CONCLAVE_LONG") != "" {
@@ -180,6 +183,9 @@ func TestWithoutAQuorumOnlyTheNamedDecrypt(t *testing.T) {
 
 // TestOnlyItsOwnRestrictionsWaitForAGrace. Keys of class low are there too: their longer lease neither delays the answer, nor do held restrictions bring it upon others.
 func TestOnlyItsOwnRestrictionsWaitForAGrace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		g := w.graced(3, 5*time.Minute)
 		n1, n2, n3 := w.node("n1"), w.node("n2"), w.node("n3")
@@ -221,6 +227,9 @@ func TestOnlyItsOwnRestrictionsWaitForAGrace(t *testing.T) {
 
 // TestAGraceOutlastsLeadersAndRestarts: the lost node was the leader, all the others are killed in the meantime, and their clocks are set ahead.
 func TestAGraceOutlastsLeadersAndRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		var ahead atomic.Int64
 		w.persistent, w.alter = true, func(p *process, c *vault.Config) {
@@ -282,6 +291,9 @@ func TestANodeThatIsStoppedOrBackHoldsNothingUp(t *testing.T) {
 
 // TestACopyOfANodeDoesNotEndItsGrace: the original may be running still.
 func TestACopyOfANodeDoesNotEndItsGrace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		g := w.graced(3, 2*time.Minute)
@@ -295,6 +307,9 @@ func TestACopyOfANodeDoesNotEndItsGrace(t *testing.T) {
 
 // TestALostMachineIsReplacedWhileItMayDecrypt, under its own name. The new one does not answer for the old one.
 func TestALostMachineIsReplacedWhileItMayDecrypt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		g := w.graced(3, 3*time.Minute)
 		first, old := w.node("n1"), w.node("n3")
@@ -377,6 +392,9 @@ func TestAResultThatWaitsDoesNotOutliveItsGrace(t *testing.T) {
 
 // TestWithoutSuchAClassNothingIsWritten: not before there is one, and not after.
 func TestWithoutSuchAClassNothingIsWritten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	quiet := func(w *world) {
 		time.Sleep(2 * time.Minute) // of the bubble's clock: for the reports of uses, and their anchors
 		before := w.leader().replica.Applied()

@@ -148,6 +148,9 @@ func (w *world) thief(id fsm.NodeID, name string) leaver {
 // TestLeaversAtEveryPort: a removed node, a stolen one, one that a former roster had, a dismissed administrator, and a user whose certificate was revoked get no answer at any port of
 // any node, and a join token is good for one machine, once.
 func TestLeaversAtEveryPort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.unsealed(5)
 		w.create(first, "pay", hsm.Ed25519)

@@ -25,6 +25,9 @@ func TestTheClassesAgreeWithTheLeases(t *testing.T) {
 // TestAvailableKeysOutliveAPartition: a lost node goes on with keys of class low for a minute and with others for its serving lease;
 // and a restriction of either is acknowledged no sooner than the lost node has stopped, and no later than it must have.
 func TestAvailableKeysOutliveAPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "dear", hsm.Ed25519)
@@ -127,6 +130,9 @@ func TestStrictKeysNeedTheLeader(t *testing.T) {
 // TestAFenceDoesNotEndAnOlderLeaving: two restrictions take keys out of class available; the later one is in force by its fence on a node that has
 // applied neither, and is lost then. What left by the earlier one is waited for under the longer lease all the same.
 func TestAFenceDoesNotEndAnOlderLeaving(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		class, _ := first.replica.State().Classes().Get(fsm.ClassLow)

@@ -215,6 +215,9 @@ func (w *world) forget(ids ...fsm.NodeID) {
 
 // TestAnOldWordEndsNobody: custodians let n3 go on alone, and then the power is back, and nobody needs it. Later somebody uses their word on a copy of its disk.
 func TestAnOldWordEndsNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

@@ -93,6 +93,9 @@ func TestTwoRestartTogetherAndAllNeedCustodians(t *testing.T) {
 }
 
 func TestWhatMakesAllForgetARestartKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for why, order := range map[string]func(*world){
 		"was sealed": func(w *world) {
 			_, err := w.node("n1").vault.Control.Order(w.ctx(), w.admin, request(), fsm.SealCluster{})

@@ -187,8 +187,11 @@ func TestTheMasterIsRotatedWhileTheClusterServes(t *testing.T) {
 
 // Each round kills the leader one entry later, until a round has no more. Custodians do what they are told: they run the same command again.
 func TestTheLeaderDiesAtEveryStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	stride := uint64(1)
-	if testing.Short() || raceDetector {
+	if raceDetector {
 		stride = 7
 	}
 	for _, newMaster := range []bool{true, false} {
@@ -327,6 +330,9 @@ func TestAKeyThatIsSpoiltKeepsItsOldForm(t *testing.T) {
 
 // In the middle of a rotation the new shares alone open every key: after a power cut of all nodes, and in a backup.
 func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, persistent := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.persistent = persistent

@@ -94,6 +94,9 @@ var rules = map[string]rule{
 // TestEveryRuleIsNeeded: with all rules nothing is released after the acknowledgement; with one switched off the oracle sees a
 // violation, in the same trouble.
 func TestEveryRuleIsNeeded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, r := range rules {
 		t.Run(name, func(t *testing.T) {
 			judge := r.judge

@@ -133,6 +133,9 @@ func TestSealedNodesVoteReplicateAndLog(t *testing.T) {
 
 // TestJoinTokensAreForOneNodeOnce: whoever takes one from the wire gets nothing with it.
 func TestJoinTokensAreForOneNodeOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(w *world) {
 		first := w.form(1)
 		token := w.newToken("n2")

@@ -129,6 +129,9 @@ func TestAReplacedProcessSeals(t *testing.T) {
 // nobody has unsealed yet. The former one is back on its address while the new one is away. Members do not know its key; and if the new one has it too, because
 // the device moved with the name, the former one's own state tells it that it does not serve.
 func TestAFormerMemberServesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, another := range map[string]bool{"another key": true, "the same key": false} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
