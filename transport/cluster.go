@@ -4,13 +4,16 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"slices"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -20,6 +23,9 @@ import (
 func (s clusterServer) Status(ctx context.Context, _ *vaultpb.StatusRequest) (*vaultpb.StatusReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.StatusReply, error) {
 		st, err := s.vault.Members.Status(ctx, c)
+		if len(metadata.ValueFromIncomingContext(ctx, alert.NoticesHeader)) == 0 {
+			st.Alerts = slices.DeleteFunc(st.Alerts, alert.Alert.IsNotice)
+		}
 		var held fsm.Time
 		if st.Cluster.Hold != nil {
 			held = st.Cluster.Hold.Since

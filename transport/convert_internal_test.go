@@ -80,7 +80,8 @@ func conversions() map[string]conversion {
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) }, map[string][]string{"hsm_library": {"Library"}},
-			map[string]string{"Keeps": "restart_keepers of the other nodes", "Alerts": "the status has those that the caller may see"}},
+			map[string]string{"Keeps": "restart_keepers of the other nodes", "Alerts": "the status has those that the caller may see",
+				"Notices": "among the alerts of the status"}},
 		"node": {node, func() proto.Message { return nodeToPB(*node) }, map[string][]string{
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},
 			"capabilities": {"Device"}, "fingerprint": {"ID", "IdentityKey", "ExchangeKey"}, "invited_with": {"With"},

@@ -26,6 +26,7 @@ type Backups struct {
 	identity crypto.Signer
 	software string
 	now      func() time.Time
+	taken    func()       // see Config.BackedUp
 	writing  atomic.Int32 // how many backups are under way
 }
 
@@ -58,6 +59,9 @@ func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (ba
 	m, err := b.write(ctx, s, alone, w)
 	if err == nil {
 		b.plane.Logger.Info("a client took a backup", "client", c.ID, "index", m.Index)
+		if b.taken != nil {
+			b.taken()
+		}
 	}
 	return m, err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/foreign"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/keydates"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/seal"
@@ -302,7 +303,7 @@ type KeyFilter struct {
 	Algorithms []string
 	Labels     []string
 	Contains   []string      // parts of the name, in either case
-	DueWithin  time.Duration // it is rotated, or its primary version ends, so soon; 0: any key
+	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
 }
 
 // maxScan is how many keys one call looks at for a filter. The page token names the last one, so the scan goes on to a key that the caller may see.
@@ -459,8 +460,22 @@ func (f KeyFilter) due(s *fsm.State, now fsm.Time, k *fsm.Key) bool {
 	if f.DueWithin == 0 {
 		return true
 	}
-	dates := s.Schedule().Calendar(k)
-	soon := func(t fsm.Time) bool { return !t.IsZero() && !t.After(now.Add(f.DueWithin)) }
-	i := slices.IndexFunc(k.Versions, func(v fsm.KeyVersion) bool { return v.Version == k.Primary && v.State == fsm.StateActive })
-	return soon(dates.NextRotation) || i >= 0 && soon(dates.Versions[i].Originator)
+	at := func(t fsm.Time) time.Time {
+		if t.IsZero() {
+			return time.Time{}
+		}
+		return t.Time()
+	}
+	calendar, versions := s.Schedule().Calendar(k), make([]keydates.Version, len(k.Versions))
+	for i, v := range k.Versions {
+		versions[i] = keydates.Version{
+			Number: uint32(v.Version), State: v.State.String(), Destruction: at(v.DestroyAt),
+			OriginatorEnd: at(calendar.Versions[i].Originator), RecipientEnd: at(calendar.Versions[i].Recipient),
+		}
+		if v.Dates != nil {
+			versions[i].Activation, versions[i].ProcessingEnded = at(v.Dates.ActivateAt), !v.Dates.ProcessingEndedAt.IsZero()
+		}
+	}
+	coming := keydates.Coming(at(calendar.NextRotation), versions)
+	return len(coming) > 0 && !coming[0].At.After(now.Add(f.DueWithin).Time())
 }

@@ -71,6 +71,8 @@ type Config struct {
 	// Forwarded: see guard.Config. SyslogTrouble says which receivers are behind. Both are nil on a node without receivers.
 	Forwarded     func(ctx context.Context, class string, end uint64) error
 	SyslogTrouble func() string
+	// BackedUp is called after a client has taken a backup. It may be nil.
+	BackedUp func()
 	// Alerts are those that this node has raised; nil: nobody watches.
 	Alerts func() []alert.Alert
 	// Erase returns when nothing on this node's disk or in its token opens a state or an entry from before the index through. It waits until that index is applied and a roll of
@@ -178,6 +180,7 @@ func New(cfg Config) (*Vault, error) {
 		AnchorTrouble: v.anchors.trouble,
 	})
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
+	v.Backups.taken = cfg.BackedUp
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
 	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control)

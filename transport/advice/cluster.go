@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -16,61 +17,114 @@ const WarnBefore = 30 * 24 * time.Hour
 
 func date(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
+// detail describes a row of alert.Rules from the status, with the names that an alert must not have. It needs no waiting time,
+// and works with nodes of an older release.
+type detail struct {
+	condition string
+	lines     func(s *vaultpb.StatusReply, now time.Time) []string
+}
+
+func line(is bool, format string, args ...string) []string {
+	if !is {
+		return nil
+	}
+	values := make([]any, len(args)) // fmt takes no []string
+	for i, a := range args {
+		values[i] = a
+	}
+	return []string{fmt.Sprintf(format, values...)}
+}
+
+// perNode reports a trouble that each node describes itself.
+func perNode(trouble func(*vaultpb.NodeStatus) string, remedy string) func(*vaultpb.StatusReply, time.Time) []string {
+	return func(s *vaultpb.StatusReply, _ time.Time) (all []string) {
+		for _, n := range s.GetNodes() {
+			all = append(all, line(trouble(n) != "", "node %s: %s%s", n.GetId(), quote.Line(trouble(n)), remedy)...)
+		}
+		return all
+	}
+}
+
+var details = []detail{
+	{"master-missing", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		return line(s.GetRosterVersion() == 0,
+			"there is no master key yet, so no key can be made or used; custodians make it with: conclave ceremony generate")
+	}},
+	{"node-sealed", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		return line(s.GetRosterVersion() > 0 && len(sealedNodes(s)) > 0,
+			"sealed: %s; no key can be used there until custodians come: conclave ceremony unseal", strings.Join(sealedNodes(s), ", "))
+	}},
+	{"node-no-lease", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		return line(s.GetRosterVersion() > 0 && len(sealedNodes(s))+len(standing(s, "serving")) == 0, "no node uses keys now")
+	}},
+	{"node-drained", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		drained := append(standing(s, "drained"), standing(s, "draining")...)
+		return line(len(drained) > 0,
+			"taken out of service: %s; no key is used there until somebody says: conclave node undrain NODE", strings.Join(drained, ", "))
+	}},
+	{"administrator-ending", func(s *vaultpb.StatusReply, now time.Time) []string {
+		if s.GetAdministratorsUntil() == nil {
+			return []string{"no administrator's certificate is valid; custodians appoint an administrator with: conclave ceremony appoint"}
+		}
+		until := s.GetAdministratorsUntil().AsTime()
+		return line(until.Sub(now) < alert.AuthorityWithin,
+			"the last administrator's certificate ends on %s; its holder renews it with: conclave pki renew", date(until))
+	}},
+	{"keys-running-out", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		keys, names := s.GetKeys(), s.GetKeys()+s.GetDestroyedKeys()
+		return append(
+			line(alert.Scarce(keys, s.GetKeysLeft()), "the cluster has %s keys and room for %s more; "+
+				"destroy those that nobody needs any more: conclave key destroy", fmt.Sprint(keys), fmt.Sprint(s.GetKeysLeft())),
+			line(alert.Scarce(names, s.GetNamesLeft()), "%s names are taken by living and destroyed keys for ever, and %s are left; "+
+				"plan another cluster for further keys", fmt.Sprint(names), fmt.Sprint(s.GetNamesLeft()))...)
+	}},
+	{"keys-held", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		return line(s.GetHeldSince() != nil, "keys from before %s are held, because the cluster began epoch %s without its latest entries; "+
+			"release those that were not revoked: conclave key release", date(s.GetHeldSince().AsTime()), fmt.Sprint(s.GetEpoch()))
+	}},
+	{"restriction-unheard", func(s *vaultpb.StatusReply, _ time.Time) (all []string) {
+		for _, g := range s.GetMayDecrypt() {
+			all = append(all, fmt.Sprintf("%s, against restrictions that it has not heard of (%d); "+
+				"they are done when it is back, or then; see: conclave help classes", MayDecrypt(g), g.GetRestrictions()))
+		}
+		return all
+	}},
+	{alert.NodeGone, perNode((*vaultpb.NodeStatus).GetError, "")},
+	{"disk-full", perNode((*vaultpb.NodeStatus).GetDiskTrouble, "; free space or enlarge the disk")},
+	{"receiver-behind", perNode((*vaultpb.NodeStatus).GetSyslogTrouble, "; see: conclave help siem")},
+	{"usage-log-cut", perNode((*vaultpb.NodeStatus).GetAnchorTrouble, "; see: conclave help audit")},
+	{"usage-log-full", perNode(usageTrouble, "")},
+	{"master-rotation-unfinished", func(s *vaultpb.StatusReply, _ time.Time) []string { return RotationWarnings(s) }},
+	{"master-exposed", exposure},
+	{"drills-overdue", drillsOverdue},
+	{"restart-needs-custodians", restartTroubles},
+	{"node-restarted", restarts},
+	{"datacenter-needed", func(s *vaultpb.StatusReply, _ time.Time) []string { return DatacenterRisks(s) }},
+	{"roster-outdated", func(s *vaultpb.StatusReply, _ time.Time) []string {
+		return RosterRemarks(s.GetNodes(), s.GetRosterGone(), s.GetRosterVersion() > 0)
+	}},
+	{"backup-old", func(s *vaultpb.StatusReply, now time.Time) []string { return backupWarnings(s.GetNodes(), now) }},
+}
+
+func usageTrouble(n *vaultpb.NodeStatus) string {
+	const archive = "; set up or repair its archive (conclave help archive), or "
+	switch {
+	case n.GetUsageTrouble() == "":
+		return ""
+	case n.GetDiskTrouble() != "": // a larger log would be no help
+		return n.GetUsageTrouble() + archive + "free other space"
+	}
+	return n.GetUsageTrouble() + archive + "raise usage_log.max_mib"
+}
+
 // Warnings is what somebody should do something about, each with what to do; for people, and for monitoring.
+// A drained node is among them although it is a notice, because programs read it from the status's warnings.
 func Warnings(s *vaultpb.StatusReply, now time.Time) []string {
 	all := []string{}
-	warn := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
-	if sealed := sealedNodes(s); s.GetRosterVersion() == 0 {
-		warn("there is no master key yet, so no key can be made or used; custodians make it with: conclave ceremony generate")
-	} else if len(sealed) > 0 {
-		warn("sealed: %s; no key can be used there until custodians come: conclave ceremony unseal", strings.Join(sealed, ", "))
-	} else if serving := standing(s, "serving"); len(serving) == 0 {
-		warn("no node uses keys now")
+	for _, d := range details {
+		all = append(all, d.lines(s, now)...)
 	}
-	if drained := append(standing(s, "drained"), standing(s, "draining")...); len(drained) > 0 {
-		warn("taken out of service: %s; no key is used there until somebody says: conclave node undrain NODE", strings.Join(drained, ", "))
-	}
-	if until := s.GetAdministratorsUntil(); until == nil {
-		warn("no administrator's certificate is valid; custodians appoint an administrator with: conclave ceremony appoint")
-	} else if until := until.AsTime(); until.Sub(now) < WarnBefore {
-		warn("the last administrator's certificate ends on %s; its holder renews it with: conclave pki renew", date(until))
-	}
-	if keys, left := s.GetKeys(), s.GetKeysLeft(); scarce(keys, left) {
-		warn("the cluster has %d keys and room for %d more; destroy those that nobody needs any more: conclave key destroy", keys, left)
-	}
-	if names, left := s.GetKeys()+s.GetDestroyedKeys(), s.GetNamesLeft(); scarce(names, left) {
-		warn("%d names are taken by living and destroyed keys for ever, and %d are left; plan another cluster for further keys", names, left)
-	}
-	if held := s.GetHeldSince(); held != nil {
-		warn("keys from before %s are held, because the cluster began epoch %d without its latest entries; release those that were not revoked: conclave key release", date(held.AsTime()), s.GetEpoch())
-	}
-	for _, g := range s.GetMayDecrypt() {
-		warn("%s, against restrictions that it has not heard of (%d); they are done when it is back, or then; see: conclave help classes", MayDecrypt(g), g.GetRestrictions())
-	}
-	for _, n := range s.GetNodes() {
-		if n.GetError() != "" {
-			warn("node %s: %s", n.GetId(), n.GetError())
-		}
-		if n.GetDiskTrouble() != "" {
-			warn("node %s: %s; free space or enlarge the disk", n.GetId(), n.GetDiskTrouble())
-		}
-		if n.GetSyslogTrouble() != "" {
-			warn("node %s: %s; see: conclave help siem", n.GetId(), quote.Line(n.GetSyslogTrouble()))
-		}
-		if n.GetAnchorTrouble() != "" {
-			warn("node %s: %s; see: conclave help audit", n.GetId(), quote.Line(n.GetAnchorTrouble()))
-		}
-		switch {
-		case n.GetUsageTrouble() == "":
-		case n.GetDiskTrouble() != "": // a larger log would be no help
-			warn("node %s: %s; set up or repair its archive (conclave help archive), or free other space", n.GetId(), quote.Line(n.GetUsageTrouble()))
-		default:
-			warn("node %s: %s; set up or repair its archive (conclave help archive), or raise usage_log.max_mib", n.GetId(), quote.Line(n.GetUsageTrouble()))
-		}
-	}
-	all = slices.Concat(all, RotationWarnings(s), custodyWarnings(s, now), DatacenterRisks(s))
-	all = append(all, RosterRemarks(s.GetNodes(), s.GetRosterGone(), s.GetRosterVersion() > 0)...)
-	return append(all, backupWarnings(s.GetNodes(), now)...)
+	return all
 }
 
 // MayDecrypt says until when a node decrypts without a quorum.
@@ -109,11 +163,7 @@ func RotationWarnings(s *vaultpb.StatusReply) (all []string) {
 	return append([]string{RotationStep(s.GetRotation())}, all...)
 }
 
-// restartShown is for how long the status tells of a restart without custodians.
-const restartShown = time.Hour
-
-// custodyWarnings are about drills, and about restarts without custodians.
-func custodyWarnings(s *vaultpb.StatusReply, now time.Time) (all []string) {
+func exposure(s *vaultpb.StatusReply, _ time.Time) (all []string) {
 	if exposure := s.GetMasterExposure(); exposure != "" {
 		remedy := "only a new master helps: conclave ceremony rotate-master"
 		if len(RotationWarnings(s)) > 0 {
@@ -121,9 +171,17 @@ func custodyWarnings(s *vaultpb.StatusReply, now time.Time) (all []string) {
 		}
 		all = append(all, quote.Line(exposure)+"; "+remedy)
 	}
+	return all
+}
+
+func drillsOverdue(s *vaultpb.StatusReply, _ time.Time) (all []string) {
 	for _, d := range s.GetDrillsOverdue() {
 		all = append(all, fmt.Sprintf("custodian %s last showed the share on %s; it is time for: conclave ceremony drill --identity FILE", d.GetCustodian(), date(d.GetAt().AsTime())))
 	}
+	return all
+}
+
+func restartTroubles(s *vaultpb.StatusReply, _ time.Time) (all []string) {
 	for _, n := range s.GetNodes() {
 		switch why := quote.Line(n.GetRestartTrouble()); {
 		case why != "" && n.GetSealed():
@@ -131,7 +189,13 @@ func custodyWarnings(s *vaultpb.StatusReply, now time.Time) (all []string) {
 		case why != "":
 			all = append(all, fmt.Sprintf("node %s would need custodians after a restart: %s; an unseal now mends that: conclave ceremony unseal", n.GetId(), why))
 		}
-		if at := n.GetRestartedAt(); at != nil && now.Sub(at.AsTime()) < restartShown {
+	}
+	return all
+}
+
+func restarts(s *vaultpb.StatusReply, now time.Time) (all []string) {
+	for _, n := range s.GetNodes() {
+		if at := n.GetRestartedAt(); at != nil && now.Sub(at.AsTime()) < alert.RestartShown {
 			all = append(all, fmt.Sprintf("node %s restarted at %s and was unsealed by another; if nobody restarted it: conclave help machine-stolen", n.GetId(), at.AsTime().Format("15:04 MST")))
 		}
 	}
@@ -219,7 +283,7 @@ func backupWarnings(nodes []*vaultpb.NodeStatus, now time.Time) (all []string) {
 	case newest == nil:
 	case b.GetAt() == nil:
 		all = append(all, fmt.Sprintf("there is no backup yet; node %s makes one as soon as it can", newest.GetId()))
-	case now.Sub(b.GetAt().AsTime()) > 2*b.GetEvery().AsDuration():
+	case alert.BackupOld(now.Sub(b.GetAt().AsTime()), b.GetEvery().AsDuration()):
 		all = append(all, "there should be a newer backup; the log of node "+newest.GetId()+" says why there is none")
 	}
 	return all
@@ -238,6 +302,3 @@ func BackupAge(nodes []*vaultpb.NodeStatus, now time.Time) string {
 	}
 	return text
 }
-
-// scarce is what four fifths are taken of: who has so many keys needs months to do something about it.
-func scarce(taken, left uint64) bool { return left <= taken/4 }

@@ -53,13 +53,13 @@ type deadline struct {
 
 // clusterPage needs no quorum: without one it is needed most.
 func clusterPage(v *visit) error {
-	s, err := v.Status(v.ctx(), &vaultpb.StatusRequest{})
+	s, notices, err := advice.Status(v.ctx(), v)
 	if err != nil {
 		return err
 	}
 	now := time.Now()
 	view := clusterView{StatusReply: s, Serving: serving(s), Datacenters: datacentersOf(s), Warnings: advice.Warnings(s, now), Backup: advice.BackupAge(s.GetNodes(), now)}
-	view.Notices = advice.Notices(s)
+	view.Notices = append(advice.Notices(s), advice.NoticeLines(notices)...)
 	if s.GetLeaderless() != "" {
 		view.Missing = "there is no leader"
 	} else if err := v.lookAhead(&view); err != nil {

@@ -12,8 +12,10 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keydates"
 )
 
 const (
@@ -120,18 +122,26 @@ func troubled(k *vaultpb.Key) map[string]int {
 	return all
 }
 
-// due is the next thing that happens to the primary version by itself.
+// dateWords describe an event of a key in the list, and in its timeline.
+var dateWords = map[keydates.Event]struct{ short, long string }{
+	keydates.Rotation:      {"is rotated", "Another version takes over."},
+	keydates.Activation:    {"becomes active", "Version # becomes active."},
+	keydates.OriginatorEnd: {"ends", "Version # signs and encrypts no more."},
+	keydates.RecipientEnd:  {"stops processing", "What version # has protected is opened no more."},
+	keydates.Destruction:   {"is destroyed", "Version # is destroyed."},
+}
+
+// due is the next thing that happens to a key by itself.
 func due(k *vaultpb.Key) string {
-	next, what := k.GetNextRotationAt(), "is rotated "
-	for _, v := range k.GetVersions() {
-		if end := v.GetOriginatorPeriodEndsAt(); v.GetVersion() == k.GetPrimaryVersion() && v.GetState() == "active" && end != nil && (next == nil || end.AsTime().Before(next.AsTime())) {
-			next, what = end, "ends "
-		}
-	}
-	if next == nil {
+	dates := advice.KeyDates(k)
+	if len(dates) == 0 {
 		return "no date"
 	}
-	return what + when(next)
+	next, subject := dates[0], ""
+	if next.Version != 0 && next.Version != k.GetPrimaryVersion() {
+		subject = fmt.Sprintf("version %d ", next.Version)
+	}
+	return subject + dateWords[next.Event].short + " " + when(timestamppb.New(next.At))
 }
 
 // use is something that a key is for.
@@ -271,28 +281,8 @@ func (v *visit) timeline(k *vaultpb.Key) (all []moment, earlier string) {
 
 // plans are the dates ahead, the nearest first.
 func plans(k *vaultpb.Key) (all []moment) {
-	plan := func(at *timestamppb.Timestamp, format string, args ...any) {
-		if at != nil {
-			all = append(all, moment{At: at, Planned: fmt.Sprintf(format, args...)})
-		}
+	for _, d := range advice.KeyDates(k) {
+		all = append(all, moment{At: timestamppb.New(d.At), Planned: strings.Replace(dateWords[d.Event].long, "#", fmt.Sprint(d.Version), 1)})
 	}
-	plan(k.GetNextRotationAt(), "Another version takes over.")
-	for _, v := range k.GetVersions() {
-		switch v.GetState() {
-		case "pre-active":
-			plan(v.GetActivateAt(), "Version %d becomes active.", v.GetVersion())
-			fallthrough
-		case "active", "suspended":
-			plan(v.GetOriginatorPeriodEndsAt(), "Version %d signs and encrypts no more.", v.GetVersion())
-			fallthrough
-		case "deactivated":
-			if v.GetProcessingEndedAt() == nil {
-				plan(v.GetRecipientPeriodEndsAt(), "What version %d has protected is opened no more.", v.GetVersion())
-			}
-		case "destroy-scheduled":
-			plan(v.GetDestroyAt(), "Version %d is destroyed.", v.GetVersion())
-		}
-	}
-	slices.SortStableFunc(all, func(a, b moment) int { return a.At.AsTime().Compare(b.At.AsTime()) })
 	return all[:min(len(all), shownEvents)]
 }

@@ -143,18 +143,22 @@ func TestEachRule(t *testing.T) {
 	c.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: fsm.Rule{Who: fsm.WhoOf(fsm.ActorOf(c.ID, fsm.RoleUser, "till")), Actions: []string{"key.sign"}, Scope: "ends"}, ReviewAfter: 6 * day}}})
 	well := alert.Facts{Now: fsm.TimeOf(now), State: n1.Replica.State(), Complete: true, Certificate: now.Add(15 * day), Authority: now.Add(9000 * day)}
 	for want, change := range map[string]func(*alert.Facts){
-		"+node-gone":               func(f *alert.Facts) { f.Gone = []string{"n2"} },
-		"+node-sealed":             func(f *alert.Facts) { f.Sealed = true },
-		"+tree-differs":            func(f *alert.Facts) { f.OtherTree = true },
-		"+clock-wrong":             func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },
-		"+disk-full":               func(f *alert.Facts) { f.Disk = "full" },
-		"+receiver-behind":         func(f *alert.Facts) { f.Receivers = 1 },
-		"+usage-log-cut":           func(f *alert.Facts) { f.Anchor = "it is behind its anchor" },
-		"+logs-filling":            func(f *alert.Facts) { f.Logs = "its archive is behind" },
-		"+backup-failed":           func(f *alert.Facts) { f.BackupFailed, f.BackupEvery, f.BackupAt = true, day, now.Add(-47*time.Hour) },
-		"+backup-old":              func(f *alert.Facts) { f.BackupEvery, f.BackupAt = day, now.Add(-49*time.Hour) },
-		"+node-certificate-ending": func(f *alert.Facts) { f.Certificate = now.Add(13 * day) },
-		"+authority-ending":        func(f *alert.Facts) { f.Authority = now.Add(20 * day) },
+		"+node-gone":                func(f *alert.Facts) { f.Gone = []string{"n2"} },
+		"+node-sealed":              func(f *alert.Facts) { f.Sealed = true },
+		"+node-no-lease":            func(f *alert.Facts) { f.NoLease = true },
+		"+consensus-trouble":        func(f *alert.Facts) { f.ConsensusTrouble = true },
+		"+restart-needs-custodians": func(f *alert.Facts) { f.NoRestart = true },
+		"+restriction-unheard":      func(f *alert.Facts) { f.MayDecrypt = 1 },
+		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
+		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },
+		"+disk-full":                func(f *alert.Facts) { f.Disk = "full" },
+		"+receiver-behind":          func(f *alert.Facts) { f.Receivers = 1 },
+		"+usage-log-cut":            func(f *alert.Facts) { f.Anchor = "it is behind its anchor" },
+		"+logs-filling":             func(f *alert.Facts) { f.Logs = "its archive is behind" },
+		"+backup-failed":            func(f *alert.Facts) { f.BackupFailed, f.BackupEvery, f.BackupAt = true, day, now.Add(-47*time.Hour) },
+		"+backup-old":               func(f *alert.Facts) { f.BackupEvery, f.BackupAt = day, now.Add(-49*time.Hour) },
+		"+node-certificate-ending":  func(f *alert.Facts) { f.Certificate = now.Add(13 * day) },
+		"+authority-ending":         func(f *alert.Facts) { f.Authority = now.Add(20 * day) },
 	} {
 		play(t, well, func(n *node) {
 			n.after(func() { change(&n.facts) }, time.Hour, want)
@@ -198,9 +202,19 @@ func TestATwinOfAStolenKey(t *testing.T) {
 	}
 	play(t, alert.Facts{Now: states[2].Time(), State: states[0], Complete: true}, func(n *node) {
 		n.after(same, time.Hour, "")
-		n.after(func() { n.facts.State = states[1] }, time.Hour, "+keys-stolen-twins")
+		n.after(func() { n.facts.State = states[1] }, time.Hour, "+keys-stolen-twins +key-compromised")
 		n.after(func() { n.facts.State = states[2] }, time.Hour, "-keys-stolen-twins")
 	})
+}
+
+func TestOneNodeWithABackupEndsTheNotice(t *testing.T) {
+	never, may := []alert.Alert{{Name: "backup-never"}}, func(fsm.Action) bool { return true }
+	if got := alert.Merge(map[string][]alert.Alert{"n1": never, "n2": never}, nil, may); len(got) != 1 || !got[0].IsNotice() {
+		t.Errorf("without any backup: %v", got)
+	}
+	if got := alert.Merge(map[string][]alert.Alert{"n1": never, "n2": nil}, nil, may); len(got) != 0 {
+		t.Errorf("with a backup on n2: %v", got)
+	}
 }
 
 func TestMerge(t *testing.T) {

@@ -10,8 +10,12 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Severities: for a critical alert somebody is woken, and a warning can wait for the morning.
-const Critical, Warning = "critical", "warning"
+// Severities: for a critical alert somebody is woken, and a warning can wait for the morning. A notice needs no action by itself.
+const Critical, Warning, Notice = "critical", "warning", "notice"
+
+// NoticesHeader is the gRPC metadata key with which a caller asks for notices among the alerts of the status.
+// Programs written before notices existed treat every alert as trouble, so they get none.
+const NoticesHeader = "conclave-notices"
 
 // Facts are what a node knows at one moment. Texts are empty where all is well.
 type Facts struct {
@@ -31,6 +35,12 @@ type Facts struct {
 	BackupEvery  time.Duration
 	BackupAt     time.Time
 	BackupFailed bool
+	// BackedUp is true if this node has ever written a backup, by itself or for a client.
+	BackedUp bool
+	// NoLease: the node is unsealed and should serve, but has no lease. NoRestart: it is unsealed, and a restart would need custodians.
+	NoLease, NoRestart, ConsensusTrouble bool
+	// MayDecrypt counts the nodes that may decrypt against a restriction, and Unenrolled the members that the roster lacks.
+	MayDecrypt, Unenrolled int
 	// Refused counts the requests that this process has refused. Watch turns it into the count of the last RefusalsWithin.
 	Refused uint64
 }
@@ -44,24 +54,39 @@ type Rule struct {
 	Needs     []fsm.Action
 	Why, Next string
 
-	hold, calm time.Duration // how long it must be so before it is raised, and not so before it is cleared
-	slow       bool          // it walks a table, so it is checked every slowEvery
-	what       func(Facts) string
+	hold, calm time.Duration      // how long it must be so before it is raised, and not so before it is cleared
+	slow       bool               // it walks a table, so it is checked every slowEvery
+	what       func(Facts) string // nil: one node cannot judge it, and only the status shows it
+	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
+	unanimous bool
 }
 
-// Limits of the rules. Those for certificates and backups are the ones of the rules for Prometheus.
+// Watched reports whether nodes raise the condition.
+func (r Rule) Watched() bool { return r.what != nil }
+
+// Limits of the rules. The status and the rules for Prometheus use the same ones.
 const (
 	day = 24 * time.Hour
 	// ManyRefusals within RefusalsWithin are more than a person makes by mistake.
 	ManyRefusals, RefusalsWithin = 50, 5 * time.Minute
 	// maxDates bounds the dates of keys that one check looks at.
 	maxDates = 50_000
+	// AuthorityWithin is how long before its expiry the cluster's CA, or the last administrator's certificate, is reported.
+	AuthorityWithin = 21 * day
+	// RestartShown is for how long a restart without custodians is reported.
+	RestartShown = time.Hour
+
+	nodeCertificateWithin = 14 * day
+	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
+	compromiseShown       = 30 * day
+	missedBackups         = 2
+	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
 )
 
 // NodeGone is also raised by Merge.
 const NodeGone = "node-gone"
 
-var overseers = []fsm.Action{fsm.ReadLog}
+var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, fsm.ReadCeremonies}
 
 // Rules are all alerts. Names never change, because people's scripts and dashboards have them.
 var Rules = []Rule{
@@ -95,9 +120,9 @@ var Rules = []Rule{
 		what: func(f Facts) string { return when(f.BackupFailed, "the node's latest backup failed") }},
 	{Name: "backup-old", Severity: Critical, hold: 30 * time.Minute, Why: "what is not in a backup is lost with the cluster", Next: "conclave help backup", what: oldBackup},
 	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
-		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, 14*day) }},
+		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
 	{Name: "authority-ending", Severity: Critical, Cluster: true, Why: "clients will refuse every node", Next: "conclave help certificates",
-		what: func(f Facts) string { return ending(f, "the cluster's authority", f.Authority, 21*day) }},
+		what: func(f Facts) string { return ending(f, "the cluster's authority", f.Authority, AuthorityWithin) }},
 	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true, Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator", what: lastAdministrator},
 	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused", Next: "conclave pki list",
 		what: func(f Facts) string {
@@ -105,7 +130,7 @@ var Rules = []Rule{
 		}},
 	{Name: "keys-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "no new version follows, so they will sign and encrypt no more", Next: "conclave key list -o json",
 		what: func(f Facts) string {
-			return count(f.State.Schedule().CountEnding(f.Now.Add(30*day), maxDates), "key is", "keys are", "deactivated within 30 days")
+			return count(f.State.Schedule().CountEnding(f.Now.Add(keysWithin), maxDates), "key is", "keys are", "deactivated within 30 days")
 		}},
 	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "a thief has them, and they are not reported; key get of the compromised key names them", Next: "conclave help stolen-key",
 		what: func(f Facts) string {
@@ -113,7 +138,7 @@ var Rules = []Rule{
 		}},
 	{Name: "issuers-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "what they issue ends early, and then they issue nothing", Next: "conclave ca list",
 		what: func(f Facts) string {
-			return count(fsm.IssuersOf(f.State).CountEnding(f.Now.Add(30*day)), "certificate authority needs", "certificate authorities need", "the next certificate")
+			return count(fsm.IssuersOf(f.State).CountEnding(f.Now.Add(keysWithin)), "certificate authority needs", "certificate authorities need", "the next certificate")
 		}},
 	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
 		what: func(f Facts) string {
@@ -124,7 +149,7 @@ var Rules = []Rule{
 			dates := f.State.Schedule()
 			return count(dates.Count(f.Now.Add(-time.Hour), fsm.DueRotate)+dates.CountWorn(maxDates), "rotation is", "rotations are", "overdue")
 		}},
-	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: []fsm.Action{fsm.ReadLog, fsm.ReadCeremonies}, Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
+	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial, Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
 		what: func(f Facts) string {
 			return count(those(f.State.Ceremonies().Drills(), func(d fsm.Drill) bool { return d.Overdue(f.Now) }), "custodian has", "custodians have", "shown no share for 180 days")
 		}},
@@ -137,6 +162,124 @@ var Rules = []Rule{
 			as := f.State.Approvals()
 			return count(those(as.Requests(), func(r *fsm.ChangeRequest) bool { return r.Open(f.Now) && !as.Approved(r) }), "request waits", "requests wait", "for approval")
 		}},
+	{Name: "master-exposed", Severity: Critical, Cluster: true, Needs: custodial,
+		Why: "the master key protects every key in the cluster and in its backups", Next: "conclave help rotate-master",
+		what: func(f Facts) string {
+			return when(f.State.Ceremonies().Exposure() != "", "the master key is exposed; conclave status says how")
+		}},
+	{Name: "node-no-lease", Severity: Critical, hold: 2 * time.Minute,
+		Why: "it uses no key", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(f.NoLease && !f.Leaderless, "the node is unsealed, but has no serving lease")
+		}},
+	{Name: "consensus-trouble", Severity: Warning, hold: 5 * time.Minute,
+		Why: "the node may fall behind the others", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(f.ConsensusTrouble, "the node has trouble with replication")
+		}},
+	{Name: "restart-needs-custodians", Severity: Warning, hold: 5 * time.Minute,
+		Why: "it stays sealed after a restart", Next: "conclave help restart",
+		what: func(f Facts) string {
+			return when(f.NoRestart, "the node has no usable restart key")
+		}},
+	{Name: "node-restarted", Severity: Warning, Cluster: true,
+		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen", what: restarted},
+	{Name: "master-missing", Severity: Warning, Cluster: true, hold: time.Hour,
+		Why: "no key can be created or used", Next: "conclave ceremony generate",
+		what: func(f Facts) string {
+			return when(f.State.Cluster().MasterGeneration == 0, "there is no master key yet")
+		}},
+	{Name: "master-rotation-unfinished", Severity: Warning, Cluster: true, hold: day,
+		Why: "the former master key is not erased yet", Next: "conclave help rotate-master",
+		what: func(f Facts) string {
+			return when(f.State.Rotation().Step(f.State) != fsm.StepDone, "the rotation of the master key is not finished")
+		}},
+	{Name: "keys-running-out", Severity: Warning, Cluster: true,
+		Why: "no key can be created once the limit is reached", Next: "conclave status", what: runningOut},
+	{Name: "keys-held", Severity: Warning, Cluster: true, slow: true,
+		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
+		what: func(f Facts) string {
+			return when(!f.State.HeldSince().IsZero(), "keys are held after a recovery")
+		}},
+	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
+		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
+		what: func(f Facts) string {
+			return count(f.MayDecrypt, "node may", "nodes may", "decrypt against a restriction")
+		}},
+	{Name: "roster-outdated", Severity: Warning, Cluster: true, hold: time.Hour,
+		Why: "only nodes in the roster get shares and votes", Next: "conclave ceremony roster", what: rosterOutdated},
+	{Name: "datacenter-needed", Severity: Warning, Cluster: true,
+		Why: "the loss of one datacenter would stop the cluster", Next: "conclave status"},
+	{Name: "backup-never", Severity: Notice, Cluster: true, unanimous: true,
+		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",
+		what: func(f Facts) string {
+			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0, "no node has a record of a backup")
+		}},
+	{Name: "destruction-coming", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
+		Why: "a destruction can be cancelled only until its date", Next: "conclave key list --due-within 30d", what: destructions},
+	{Name: "key-compromised", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
+		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key", what: compromised},
+	{Name: "node-drained", Severity: Notice, Cluster: true,
+		Why: "it uses no key, and it stays sealed after a restart", Next: "conclave node undrain NODE", what: drained},
+}
+
+// Scarce reports whether so little room is left, for keys or their names, that somebody should plan for it.
+func Scarce(taken, left uint64) bool { return left <= taken/scarceDivisor }
+
+// BackupOld reports whether the newest backup is too old for its schedule.
+func BackupOld(age, every time.Duration) bool { return age > missedBackups*every }
+
+func runningOut(f Facts) string {
+	n := f.State.CountKeys()
+	scarce := func(taken, left int) bool { return Scarce(uint64(max(taken, 0)), uint64(max(left, 0))) }
+	return when(scarce(n.Living, n.Left()) || scarce(n.Living+n.Destroyed, n.NamesLeft()),
+		"the cluster has room for %d more keys", min(n.Left(), n.NamesLeft()))
+}
+
+func nodesThat(f Facts, what string, are func(fsm.Node) bool) string {
+	var names []string
+	for _, n := range f.State.Nodes() {
+		if n.RemovedAt == 0 && are(n) {
+			names = append(names, string(n.ID))
+		}
+	}
+	return when(len(names) > 0, "%s: %s", what, strings.Join(names, ", "))
+}
+
+func restarted(f Facts) string {
+	return nodesThat(f, "restarted, and unsealed by another node", func(n fsm.Node) bool {
+		return n.Restart != nil && f.Now.Sub(n.Restart.At) < RestartShown
+	})
+}
+
+func drained(f Facts) string {
+	return nodesThat(f, "taken out of service", func(n fsm.Node) bool {
+		standing := f.State.Standing(n)
+		return standing == fsm.StandingDraining || standing == fsm.StandingDrained
+	})
+}
+
+func rosterOutdated(f Facts) string {
+	roster, _ := f.State.Roster()
+	return when(roster.Version > 0 && f.Unenrolled+len(roster.Gone(f.State)) > 0, "the roster and the members of the cluster differ")
+}
+
+func destructions(f Facts) string {
+	n := f.State.Schedule().Count(f.Now.Add(keysWithin), fsm.DueDestroy)
+	return count(n, "key version is", "key versions are", "destroyed within 30 days")
+}
+
+func compromised(f Facts) string {
+	recent := func(v fsm.KeyVersion) bool {
+		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
+	}
+	n := 0
+	for k := range fsm.Named(f.State, "", "", false, func(fsm.KeyName) bool { return true }) {
+		if slices.ContainsFunc(k.Versions, recent) {
+			n++
+		}
+	}
+	return count(n, "key was", "keys were", "reported as compromised within 30 days")
 }
 
 func when(is bool, format string, args ...any) string {
@@ -175,14 +318,14 @@ func lastAdministrator(f Facts) string {
 	if until.IsZero() {
 		return "no administrator's certificate is valid"
 	}
-	return ending(f, "the last administrator's certificate", until.Time(), 21*day)
+	return ending(f, "the last administrator's certificate", until.Time(), AuthorityWithin)
 }
 
 func oldBackup(f Facts) string {
 	if f.BackupAt.IsZero() {
 		return when(f.BackupEvery != 0, "the node has no backup")
 	}
-	return when(f.BackupEvery != 0 && f.Now.Time().Sub(f.BackupAt) > 2*f.BackupEvery, "the node's newest backup is of %s", f.BackupAt.UTC().Format("2006-01-02 15:04 MST"))
+	return when(f.BackupEvery != 0 && BackupOld(f.Now.Time().Sub(f.BackupAt), f.BackupEvery), "the node's newest backup is of %s", f.BackupAt.UTC().Format("2006-01-02 15:04 MST"))
 }
 
 // Alert is a rule that is raised.
@@ -201,6 +344,22 @@ func (a Alert) Rule() Rule {
 	return Rule{Name: a.Name, Severity: Warning, Needs: overseers, Why: "a node with a newer release says so", Next: "conclave help alerts"}
 }
 
+func (a Alert) rank() int {
+	return slices.Index([]string{Critical, Warning, Notice}, a.Rule().Severity)
+}
+
+// IsNotice reports whether the alert needs no action by itself.
+func (a Alert) IsNotice() bool { return a.Rule().Severity == Notice }
+
+func raisedByAll(raised map[string][]Alert, name string) bool {
+	for _, alerts := range raised {
+		if index(alerts, name) < 0 {
+			return false
+		}
+	}
+	return true
+}
+
 // Merge makes one list of what the nodes have raised, the critical alerts first. An alert about the cluster is in it once, as the node says it that raised it first.
 // Silent nodes are in it at once: their alerts are not known, and an empty list would say that they have none.
 func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool) (all []Alert) {
@@ -210,13 +369,16 @@ func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool
 			if !r.Cluster {
 				a.Node = node
 			}
+			if r.unanimous && !raisedByAll(raised, a.Name) {
+				continue
+			}
 			if r.Needs == nil || slices.ContainsFunc(r.Needs, may) {
 				all = append(all, a)
 			}
 		}
 	}
 	slices.SortFunc(all, func(a, b Alert) int {
-		return cmp.Or(cmp.Compare(a.Rule().Severity, b.Rule().Severity), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Since, b.Since), cmp.Compare(a.What, b.What))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Since, b.Since), cmp.Compare(a.What, b.What))
 	})
 	all = slices.CompactFunc(all, func(a, b Alert) bool { return a.Name == b.Name && a.Node == b.Node })
 	if len(silent) == 0 {
@@ -226,5 +388,6 @@ func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool
 		all[i].What = gone(silent)
 		return all
 	}
-	return append(all, Alert{Name: NodeGone, What: gone(silent)})
+	warnings := len(all) - those(all, Alert.IsNotice)
+	return slices.Insert(all, warnings, Alert{Name: NodeGone, What: gone(silent)})
 }

@@ -102,7 +102,7 @@ func (w *Watch) look() {
 	f.Refused -= w.refused[0]
 	for i, r := range Rules {
 		s, now := &w.rules[i], time.Now()
-		if r.Cluster && !f.Complete || now.Before(s.rests) {
+		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
 			continue
 		}
 		what := r.what(f)
@@ -118,7 +118,11 @@ func (w *Watch) look() {
 			s.alert.What = what
 		case what != "" && lasted >= r.hold:
 			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what}
-			w.cfg.Logger.Warn("alert raised", "alert", r.Name, "what", what, "next", r.Next)
+			say := w.cfg.Logger.Warn
+			if r.Severity == Notice {
+				say = w.cfg.Logger.Info
+			}
+			say("alert raised", "alert", r.Name, "what", what, "next", r.Next)
 		case what == "" && s.alert != nil && lasted >= r.calm:
 			s.alert = nil
 			w.cfg.Logger.Info("alert cleared", "alert", r.Name)
@@ -147,7 +151,7 @@ func (w *Watch) record(ctx context.Context) {
 		return cleared
 	})
 	for _, a := range raised {
-		if index(w.recorded, a.Name) < 0 && w.cfg.Record(ctx, a, true) {
+		if index(w.recorded, a.Name) < 0 && !a.Rule().unanimous && w.cfg.Record(ctx, a, true) {
 			w.recorded, w.unsaved = append(w.recorded, a), true
 		}
 	}

@@ -99,6 +99,8 @@ type NodeStatus struct {
 	SyslogTrouble string `cbor:"syslog_trouble"`
 	// Alerts are for the node that asks. Callers get Status.Alerts.
 	Alerts []alert.Alert `cbor:"alerts,omitempty"`
+	// Notices are apart from Alerts, because an older node would show them as warnings.
+	Notices []alert.Alert `cbor:"notices,omitempty"`
 	// RestartTrouble and RotationTrouble: see seal.Keeper. Keeps are the nodes whose restart keys it has.
 	RestartTrouble  string       `cbor:"restart_trouble"`
 	RotationTrouble string       `cbor:"rotation_trouble"`
@@ -194,7 +196,7 @@ func takeAlerts(nodes []NodeStatus, may func(fsm.Action) bool) []alert.Alert {
 	raised := map[string][]alert.Alert{}
 	var silent []string
 	for i, n := range nodes {
-		raised[string(n.ID)], nodes[i].Alerts = n.Alerts, nil
+		raised[string(n.ID)], nodes[i].Alerts, nodes[i].Notices = slices.Concat(n.Alerts, n.Notices), nil, nil
 		if n.Role == unreachable && n.Standing != fsm.StandingRemoving.String() {
 			silent = append(silent, string(n.ID))
 		}
@@ -380,9 +382,15 @@ func (k *Keeper) local() NodeStatus {
 	if k.cfg.SyslogTrouble != nil {
 		syslog = k.cfg.SyslogTrouble()
 	}
-	var alerts []alert.Alert
+	var alerts, notices []alert.Alert
 	if k.cfg.Alerts != nil {
-		alerts = k.cfg.Alerts()
+		for _, a := range k.cfg.Alerts() {
+			if a.IsNotice() {
+				notices = append(notices, a)
+			} else {
+				alerts = append(alerts, a)
+			}
+		}
 	}
 	disk := k.plane.Disk.Report()
 	return NodeStatus{
@@ -392,7 +400,7 @@ func (k *Keeper) local() NodeStatus {
 		Understands: fsm.FeatureLevel,
 		Lease:       k.plane.Lease().Valid(), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
 		DiskFree: disk.Free, DiskTotal: disk.Total, DiskFullIn: disk.FullIn, DiskTrouble: disk.Trouble(), UsageTrouble: k.cfg.UsageTrouble(),
-		AnchorTrouble: k.cfg.AnchorTrouble(),
+		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices,
 	}
 }
 

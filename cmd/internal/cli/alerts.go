@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -23,15 +23,21 @@ func alertsCommand(e *Env) *cobra.Command {
 		Use: "alerts", Short: "Show what needs attention, and what to do", Args: cobra.NoArgs,
 		Long: `Show the alerts of all nodes that you may see: what is wrong, why it matters, and the next command. It works while the cluster is sealed or has no quorum. See: conclave help alerts.
 
-Exit codes: 0 there is no alert, 11 there are some, 6 no node answers.`,
+Exit codes: 0 there is no alert, 11 there are some, 6 no node answers. Notices are listed, but do not change the exit code.`,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			reply, notices, err := advice.Status(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
 			reply.Alerts = slices.DeleteFunc(reply.Alerts, func(a *vaultpb.Alert) bool { return critical && a.GetSeverity() != "critical" })
+			if critical {
+				notices = nil
+			}
 			var texts []string
-			for _, a := range reply.GetAlerts() {
+			if len(reply.GetAlerts()) == 0 {
+				texts = []string{"no alerts\n"}
+			}
+			for _, a := range slices.Concat(reply.GetAlerts(), notices) {
 				head := a.GetSeverity() + ": " + a.GetName()
 				if a.GetNode() != "" {
 					head += ", node " + a.GetNode()
@@ -41,8 +47,9 @@ Exit codes: 0 there is no alert, 11 there are some, 6 no node answers.`,
 				}
 				texts = append(texts, fmt.Sprintf("%s\n  what: %s\n  why:  %s\n  next: %s\n", quote.Line(head), quote.Line(a.GetWhat()), quote.Line(a.GetWhy()), quote.Line(a.GetNext())))
 			}
-			err = e.PrintText(object{{"alerts", message(reply.ProtoReflect()).get("alerts")}}, cmp.Or(strings.Join(texts, "\n"), "no alerts\n"))
-			if err == nil && len(texts) > 0 {
+			listed := message((&vaultpb.StatusReply{Alerts: notices}).ProtoReflect()).get("alerts")
+			err = e.PrintText(object{{"alerts", message(reply.ProtoReflect()).get("alerts")}, {"notices", listed}}, strings.Join(texts, "\n"))
+			if err == nil && len(reply.GetAlerts()) > 0 {
 				return errAlerts
 			}
 			return err

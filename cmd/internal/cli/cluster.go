@@ -35,10 +35,11 @@ func statusCommand(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the cluster and its nodes", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			reply, raised, err := advice.Status(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
+			noticed := append(advice.Notices(reply), advice.NoticeLines(raised)...)
 			warnings := advice.Warnings(reply, time.Now())
 			for _, w := range warnings {
 				e.say("warning: %s", w)
@@ -53,12 +54,12 @@ func statusCommand(e *Env) *cobra.Command {
 					list = append(list, w)
 				}
 				notices := []any{}
-				for _, notice := range advice.Notices(reply) {
+				for _, notice := range noticed {
 					notices = append(notices, notice)
 				}
 				return e.Print(o.with("raisable_to", advice.RaisableTo(reply)).with("notices", notices).with("warnings", list))
 			}
-			for _, notice := range advice.Notices(reply) {
+			for _, notice := range noticed {
 				e.say("%s", notice)
 			}
 			if line := alertsLine(reply.GetAlerts()); line != "" {

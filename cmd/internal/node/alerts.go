@@ -3,18 +3,35 @@ package node
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // alertsFile has the alerts that the receivers were told of.
 const alertsFile = "alerts.json"
+
+// backedUpFile exists once this node has given a client a backup. The replicated state has no record of backups.
+const backedUpFile = "backed-up"
+
+func (n *node) noteBackup() {
+	if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, backedUpFile), nil); err != nil {
+		n.log.Warn("the backup is not noted, so the notice backup-never may stay", "err", err)
+	}
+}
+
+func (n *node) hasBackedUp() bool {
+	_, err := os.Stat(filepath.Join(n.cfg.DataDir, backedUpFile))
+	return err == nil
+}
 
 func (n *node) newAlerts() *alert.Watch {
 	cfg := alert.Config{Facts: n.facts, File: filepath.Join(n.cfg.DataDir, alertsFile), Logger: n.log}
@@ -38,6 +55,16 @@ func (n *node) facts() alert.Facts {
 	}
 	// A node that has started without a quorum may have no state, and is sealed all the same.
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
+	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil
+	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && !plane.Lease().Valid()
+	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
+	f.ConsensusTrouble, f.MayDecrypt, f.BackedUp = plane.Proposer.Trouble() != nil, len(control.Holding(s)), n.hasBackedUp()
+	roster, _ := s.Roster()
+	for _, m := range s.Nodes() {
+		if m.RemovedAt == 0 && !m.Witness && !control.Enrolled(s, roster, m.ID) {
+			f.Unenrolled++
+		}
+	}
 	if shown := n.shown.now.Load(); shown != nil && !n.cfg.Witness {
 		f.Certificate = notAfter(shown.Certificate[0])
 	}
@@ -54,6 +81,7 @@ func (n *node) facts() alert.Facts {
 	if n.backups != nil && (mastered || !f.Complete) { // without a master none is made
 		b := n.backups.Status()
 		f.BackupEvery, f.BackupAt, f.BackupFailed = b.Every, b.At, b.Error != ""
+		f.BackedUp = f.BackedUp || !b.At.IsZero()
 	}
 	return f
 }
@@ -78,6 +106,9 @@ func (n *node) recordAlert(ctx context.Context, a alert.Alert, raised bool) bool
 func (n *node) alertGauges(p metrics.Scrape) {
 	raised := n.alerts.Raised()
 	for _, r := range alert.Rules {
+		if !r.Watched() {
+			continue
+		}
 		is := slices.ContainsFunc(raised, func(a alert.Alert) bool { return a.Name == r.Name })
 		p.Flag("conclave_alert", "1 while this node has raised an alert; conclave alerts says what to do.", is, "name", r.Name, "severity", r.Severity)
 	}

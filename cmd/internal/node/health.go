@@ -217,6 +217,19 @@ type HealthReport struct {
 	Logs string `json:"logs,omitempty"`
 }
 
+// healthMeanings say what SERVING means for each value of --service.
+var healthMeanings = map[string]string{
+	"node":     "the process is up; to ask whether it uses keys, add --service serving",
+	"unsealed": "the node is unsealed; to ask whether it uses keys, use --service serving",
+	"serving":  "the node uses keys",
+}
+
+// ForPeople says which service the status is about, because a sealed node is SERVING as a process.
+func (r HealthReport) ForPeople() any { // any: cli.Env.Print looks for this signature
+	r.Status = fmt.Sprintf("%s for service %q: %s", r.Status, r.Service, healthMeanings[r.Service])
+	return r
+}
+
 // HealthCommand is `conclave health`.
 func HealthCommand(env *cli.Env) *cobra.Command {
 	var file, service string

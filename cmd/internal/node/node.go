@@ -288,7 +288,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	}
 	cfg.Shortening = n.shortening()
 	n.alerts = n.newAlerts()
-	cfg.Alerts = n.alerts.Raised
+	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there
 		cfg.Passing = p
 	}

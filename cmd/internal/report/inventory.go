@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -242,24 +243,14 @@ func datesOf(k *vaultpb.Key, authority *vaultpb.Issuer, strength Strength, now t
 			all = append(all, dueDate{*at, what, version})
 		}
 	}
-	add(timeOf(k.GetNextRotationAt()), "rotation", 0)
+	for _, d := range advice.KeyDates(k) {
+		add(&d.At, string(d.Event), d.Version)
+	}
 	for _, v := range k.GetVersions() {
-		switch n := v.GetVersion(); v.GetState() {
-		case "destroy-scheduled":
-			add(timeOf(v.GetDestroyAt()), "destruction", n)
-		case "pre-active", "active", "suspended":
-			if v.GetState() == "pre-active" {
-				add(timeOf(v.GetActivateAt()), "activation", n)
-			}
-			add(timeOf(v.GetOriginatorPeriodEndsAt()), "end of originator period", n)
-			if end := authority.GetNotAfter(); n == authority.GetVersion() && !end.AsTime().Equal(v.GetOriginatorPeriodEndsAt().AsTime()) { // it is the earlier of the two
-				add(timeOf(end), "end of certificate", n)
-			}
-			fallthrough
-		case "deactivated":
-			if v.GetProcessingEndedAt() == nil {
-				add(timeOf(v.GetRecipientPeriodEndsAt()), "end of recipient period", n)
-			}
+		end, n := authority.GetNotAfter(), v.GetVersion()
+		// A certificate that ends with the originator period is listed once.
+		if versionProtects(v) && n == authority.GetVersion() && !end.AsTime().Equal(v.GetOriginatorPeriodEndsAt().AsTime()) {
+			add(timeOf(end), "end of certificate", n)
 		}
 	}
 	if protects(k) {
@@ -274,7 +265,9 @@ func datesOf(k *vaultpb.Key, authority *vaultpb.Issuer, strength Strength, now t
 
 // protects reports whether a version of the key makes new protection, or may again.
 func protects(k *vaultpb.Key) bool {
-	return slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
-		return slices.Contains([]string{"pre-active", "active", "suspended"}, v.GetState())
-	})
+	return slices.ContainsFunc(k.GetVersions(), versionProtects)
+}
+
+func versionProtects(v *vaultpb.KeyVersion) bool {
+	return slices.Contains([]string{"pre-active", "active", "suspended"}, v.GetState())
 }

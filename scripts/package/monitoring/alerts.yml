@@ -1,3 +1,4 @@
+# Generated from vault/alert by "UPDATE_ALERTS=1 go test ./vault/alert -run Prometheus".
 # Alert rules for Prometheus; see "conclave help monitoring". Each cluster is one job, whose name begins with "conclave".
 groups:
   - name: conclave
@@ -8,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
-          description: Run conclave status. If the node is well, check the credential of Prometheus.
+          description: "Run conclave status. If the node is well, check the credential of Prometheus."
 
       - alert: ConclaveMemberGone
         expr: max by (job, member) (conclave_member_gone) == 1
@@ -16,7 +17,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Other nodes do not hear node {{ $labels.member }}."
-          description: Start it, or check its gossip port. See conclave help machine-replaced.
+          description: "Start it, or check its gossip port. See conclave help machine-replaced."
 
       - alert: ConclaveNoNodeServes
         expr: max by (job) (up{job=~"conclave.*"}) unless on (job) conclave_serving == 1
@@ -24,7 +25,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node that can be scraped uses keys."
-          description: Run conclave status; it says why.
+          description: "Run conclave status; it says why."
 
       - alert: ConclaveNoLeader
         expr: max by (job) (conclave_has_leader) == 0
@@ -32,7 +33,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader."
-          description: Start the missing nodes, or mend the network. See conclave help most-nodes-are-lost.
+          description: "Start the missing nodes, or mend the network. See conclave help most-nodes-are-lost."
 
       - alert: ConclaveSealed
         expr: conclave_sealed == 1 and conclave_should_serve == 1
@@ -40,36 +41,36 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is sealed."
-          description: Call the custodians. See conclave help unseal.
+          description: "Call the custodians. See conclave help unseal."
 
       - alert: ConclaveRestartedWithoutCustodians
         expr: time() - max by (member) (conclave_member_restarted_timestamp_seconds > 0) < 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} has restarted, and another node has unsealed it."
-          description: If nobody restarted it, somebody else has the machine. See conclave help machine-stolen.
+          description: "If nobody restarted it, somebody else has the machine. See conclave help machine-stolen."
 
       - alert: ConclaveMasterExposed
         expr: max(conclave_master_exposed) == 1
         labels: {severity: critical}
         annotations:
-          summary: Somebody has the master, or enough shares of it, who should not.
-          description: conclave status says who. See conclave help rotate-master.
+          summary: "Somebody has the master, or enough shares of it, who should not."
+          description: "conclave status says who. See conclave help rotate-master."
 
       - alert: ConclaveDrillOverdue
         expr: max(conclave_drills_overdue) > 0
         labels: {severity: warning}
         annotations:
-          summary: A custodian has not shown the share for 180 days.
-          description: conclave status says who. See conclave help custodians.
+          summary: "A custodian has not shown the share for 180 days."
+          description: "conclave status says who. See conclave help custodians."
 
       - alert: ConclaveRotationUnfinished
         expr: max(conclave_master_rotating) == 1
-        for: 1d
+        for: 1440m
         labels: {severity: warning}
         annotations:
-          summary: The former master is not erased yet.
-          description: conclave status says what is missing. See conclave help rotate-master.
+          summary: "The former master is not erased yet."
+          description: "conclave status says what is missing. See conclave help rotate-master."
 
       - alert: ConclaveNoLease
         expr: conclave_serving == 0 and conclave_sealed == 0 and conclave_should_serve == 1
@@ -77,7 +78,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is unsealed, but has no lease to use keys."
-          description: Check its connection to the leader. On its machine, conclave health says why.
+          description: "Check its connection to the leader. On its machine, conclave health says why."
 
       - alert: ConclaveManyElections
         expr: max by (job) (changes(conclave_raft_term[15m])) > 3
@@ -85,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster keeps electing leaders."
-          description: Look for a slow disk or network with conclave doctor.
+          description: "Look for a slow disk or network with conclave doctor."
 
       - alert: ConclaveLagging
         expr: conclave_applied_index < on (job) group_left max by (job) (conclave_applied_index offset 2m)
@@ -93,7 +94,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lacks entries that another node had two minutes ago."
-          description: Check its disk and network with conclave doctor.
+          description: "Check its disk and network with conclave doctor."
 
       - alert: ConclaveRestrictionPending
         expr: max by (job) (conclave_restriction_pending_seconds and conclave_is_leader == 1) > 120
@@ -101,7 +102,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "An order, such as a revocation, is not yet in force on every node."
-          description: Run conclave status, and read the log of the leader.
+          description: "Run conclave status, and read the log of the leader."
 
       - alert: ConclaveTrouble
         expr: conclave_trouble == 1
@@ -109,15 +110,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has trouble with its {{ $labels.part }}."
-          description: Run conclave status; it says why.
+          description: "Run conclave status; it says why."
 
       - alert: ConclaveRotationsOverdue
         expr: min by (job) (conclave_rotations_overdue) > 0
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} rotations are overdue."
-          description: Check that the cluster is unsealed. The log of the leader says what was refused.
+          description: "Check that the cluster is unsealed. The log of the leader says what was refused."
 
       - alert: ConclaveTransitionsOverdue
         expr: min by (job) (conclave_transitions_overdue) > 0
@@ -125,31 +126,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} activations, deactivations or destructions are overdue."
-          description: Check the clocks with conclave status. The log of the leader says what was refused.
+          description: "Check the clocks with conclave status. The log of the leader says what was refused."
 
       - alert: ConclaveKeysRunningOut
         expr: max by (job) (conclave_keys_left <= conclave_keys / 4)
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
           summary: "The cluster has room for only {{ $value }} more keys."
-          description: Destroy keys that nobody needs, or plan another cluster.
+          description: "Destroy keys that nobody needs, or plan another cluster."
 
       - alert: ConclaveNodeCertificateExpiring
-        expr: conclave_certificate_expiry_timestamp_seconds{certificate="node"} - time() < 14 * 86400
+        expr: conclave_certificate_expiry_timestamp_seconds{certificate="node"} - time() < 1209600
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 14 days."
-          description: Nodes renew theirs only while a node is unsealed. See conclave help certificates.
+          description: "Nodes renew theirs only while a node is unsealed. See conclave help certificates."
 
       - alert: ConclaveCertificateExpiring
-        expr: max by (job, certificate) (conclave_certificate_expiry_timestamp_seconds{certificate!="node"}) - time() < 21 * 86400
+        expr: max by (job, certificate) (conclave_certificate_expiry_timestamp_seconds{certificate!="node"}) - time() < 1814400
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "The last certificate of the {{ $labels.certificate }} ends within 21 days."
-          description: Renew it. See conclave help certificates.
+          description: "Renew it. See conclave help certificates."
 
       - alert: ConclaveClientsExpiring
         expr: min by (job) (conclave_clients_expiring) > 0
@@ -157,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} clients have not renewed their certificates or tokens."
-          description: Find them with conclave pki list and conclave token list. Have them renewed or replaced; revoke those that are retired.
+          description: "Find them with conclave pki list and conclave token list. Have them renewed or replaced; revoke those that are retired."
 
       - alert: ConclaveBackupFailed
         expr: conclave_backup_failed == 1
@@ -165,7 +166,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The latest backup of {{ $labels.instance }} failed."
-          description: Run conclave status as an administrator; it says why.
+          description: "Run conclave status as an administrator; it says why."
 
       - alert: ConclaveBackupOld
         expr: min by (job) ((time() - conclave_backup_timestamp_seconds) / conclave_backup_interval_seconds) > 2
@@ -173,23 +174,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The last two backups are missing."
-          description: Run conclave status. See conclave help backup.
+          description: "Run conclave status. See conclave help backup."
 
       - alert: ConclaveNoBackups
         expr: max by (job) (conclave_node_info) unless on (job) conclave_backup_interval_seconds
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
           summary: "No running node saves backups."
-          description: See conclave help backup. Remove this rule if another program saves them.
+          description: "See conclave help backup. Remove this rule if another program saves them."
 
       - alert: ConclaveDiskFilling
         expr: conclave_disk_time_left_seconds < 7 * 86400
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full within a week."
-          description: See conclave help disk-full.
+          description: "See conclave help disk-full."
 
       - alert: ConclaveDiskFull
         expr: conclave_disk_time_left_seconds < 6 * 3600
@@ -197,15 +198,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, or will be within 6 hours."
-          description: See conclave help disk-full.
+          description: "See conclave help disk-full."
 
       - alert: ConclaveUsageLogFilling
         expr: conclave_usage_log_time_left_seconds < 7 * 86400
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
           summary: "The usage log of {{ $labels.instance }} is full within a week."
-          description: See conclave help archive.
+          description: "See conclave help archive."
 
       - alert: ConclaveUsageLogFull
         expr: conclave_usage_log_time_left_seconds < 6 * 3600
@@ -213,18 +214,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The usage log of {{ $labels.instance }} is full, or will be within 6 hours."
-          description: Uses of keys are then not recorded, or refused. See conclave help archive.
+          description: "Uses of keys are then not recorded, or refused. See conclave help archive."
 
       - alert: ConclaveUsesFailing
-        expr: |
-          sum by (job, instance) (rate(conclave_calls_total{service="Crypto", outcome=~"UNAVAILABLE|DEADLINE|INTERNAL"}[5m]))
-          / sum by (job, instance) (rate(conclave_calls_total{service="Crypto"}[5m])) > 0.05
-          and on (job, instance) conclave_serving == 1
+        expr: sum by (job, instance) (rate(conclave_calls_total{service="Crypto", outcome=~"UNAVAILABLE|DEADLINE|INTERNAL"}[5m])) / sum by (job, instance) (rate(conclave_calls_total{service="Crypto"}[5m])) > 0.05 and on (job, instance) conclave_serving == 1
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} fails more than 5 % of the uses of keys."
-          description: Check its HSM and its usage log. Take it out with conclave node drain.
+          description: "Check its HSM and its usage log. Take it out with conclave node drain."
 
       - alert: ConclaveUsesSlow
         expr: histogram_quantile(0.99, sum by (job, instance, action, le) (rate(conclave_call_duration_seconds_bucket{service="Crypto"}[5m]))) > 0.5
@@ -232,7 +230,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in 100 calls of {{ $labels.action }} takes over 0.5 s at {{ $labels.instance }}."
-          description: Check its CPU, disk and HSM.
+          description: "Check its CPU, disk and HSM."
 
       - alert: ConclaveInternalErrors
         expr: increase(conclave_refusals_total{kind="INTERNAL"}[15m]) > 0
@@ -240,7 +238,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A call failed inside {{ $labels.instance }}."
-          description: The log of the node says why.
+          description: "The log of the node says why."
 
       - alert: ConclaveManyRefusals
         expr: sum by (job, kind) (rate(conclave_refusals_total{kind=~"UNAUTHENTICATED|DENIED|KEY_STATE|BUDGET|LIMIT"}[5m])) > 1
@@ -248,7 +246,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than one call a second is refused as {{ $labels.kind }}."
-          description: A client is broken or hostile. Look for "refused" in the logs of the nodes.
+          description: "A client is broken or hostile. Look for \"refused\" in the logs of the nodes."
 
       - alert: ConclavePortRefusals
         expr: rate(conclave_port_refusals_total[5m]) > 10
@@ -256,7 +254,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns away more than 10 connections or calls a second."
-          description: Look for "connection refused" in its log.
+          description: "Look for \"connection refused\" in its log."
 
       - alert: ConclaveSpansDropped
         expr: rate(conclave_spans_dropped_total[5m]) > 0
@@ -264,89 +262,151 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops traces."
-          description: Check the collector, or lower traces.sample.
+          description: "Check the collector, or lower traces.sample."
 
-      # The nodes' own alerts (conclave help alerts), as far as no rule above covers them.
       - alert: ConclaveNodeAlone
         expr: conclave_alert{name="node-alone"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches no leader."
-          description: Run conclave status; it says who is missing.
+          description: "Run conclave status; it says who is missing."
 
       - alert: ConclaveTreeDiffers
         expr: conclave_alert{name="tree-differs"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The lifecycle log of {{ $labels.instance }} is not the one that others have."
-          description: Run conclave log verify.
+          description: "Run conclave log verify."
 
       - alert: ConclaveUsageLogCut
         expr: conclave_alert{name="usage-log-cut"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The usage log of {{ $labels.instance }} lacks records that were anchored."
-          description: Keep a copy of its files, and run conclave usage verify --node.
+          description: "Keep a copy of its files, and run conclave usage verify --node."
 
       - alert: ConclaveClockWrong
         expr: conclave_alert{name="clock-wrong"} == 1
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off the others', or all clocks are in doubt."
-          description: Run conclave status.
+          description: "Run conclave status."
 
       - alert: ConclaveRefusalsRepeated
         expr: conclave_alert{name="refusals-repeated"} == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refused 50 requests within 5 minutes."
-          description: Look for "request refused" in its log.
+          description: "Look for \"request refused\" in its log."
 
       - alert: ConclaveKeysEnding
         expr: max by (job) (conclave_alert{name="keys-ending"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Keys are deactivated within 30 days, and no new version follows.
-          description: Run conclave alerts as an auditor or administrator.
+          summary: "Keys are deactivated within 30 days, and no new version follows."
+          description: "Run conclave alerts as an auditor or administrator."
 
       - alert: ConclaveKeysStolenTwins
         expr: max by (job) (conclave_alert{name="keys-stolen-twins"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Keys that still count are the same as a compromised one.
-          description: Run conclave help stolen-key.
+          summary: "Keys that still count are the same as a compromised one."
+          description: "Run conclave help stolen-key."
 
       - alert: ConclaveIssuersEnding
         expr: max by (job) (conclave_alert{name="issuers-ending"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Certificate authorities need their next certificate.
-          description: Run conclave ca list.
+          summary: "Certificate authorities need their next certificate."
+          description: "Run conclave ca list."
 
       - alert: ConclaveIssuersDistrusted
         expr: max by (job) (conclave_alert{name="issuers-distrusted"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Certificate authorities are revoked, or below one that is revoked or compromised.
-          description: Run conclave ca list.
+          summary: "Certificate authorities are revoked, or below one that is revoked or compromised."
+          description: "Run conclave ca list."
 
       - alert: ConclaveReviewsOverdue
         expr: max by (job) (conclave_alert{name="reviews-overdue"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Grants are past their date of review.
-          description: Run conclave grants list --overdue.
+          summary: "Grants are past their date of review."
+          description: "Run conclave grants list --overdue."
 
       - alert: ConclaveApprovalsWaiting
         expr: max by (job) (conclave_alert{name="approvals-waiting"}) == 1
-        for: 1h
+        for: 60m
         labels: {severity: warning}
         annotations:
-          summary: Requests have waited for approval for an hour.
-          description: Run conclave request list.
+          summary: "Requests have waited for approval for an hour."
+          description: "Run conclave request list."
+
+      - alert: ConclaveRestartNeedsCustodians
+        expr: conclave_alert{name="restart-needs-custodians"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "restart-needs-custodians: it stays sealed after a restart."
+          description: "Run conclave help restart."
+
+      - alert: ConclaveMasterMissing
+        expr: max by (job) (conclave_alert{name="master-missing"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "master-missing: no key can be created or used."
+          description: "Run conclave ceremony generate."
+
+      - alert: ConclaveKeysHeld
+        expr: max by (job) (conclave_alert{name="keys-held"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "keys-held: they cannot be used until somebody releases them."
+          description: "Run conclave key release."
+
+      - alert: ConclaveRestrictionUnheard
+        expr: max by (job) (conclave_alert{name="restriction-unheard"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "restriction-unheard: a restricted key may still decrypt there."
+          description: "Run conclave help classes."
+
+      - alert: ConclaveRosterOutdated
+        expr: max by (job) (conclave_alert{name="roster-outdated"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "roster-outdated: only nodes in the roster get shares and votes."
+          description: "Run conclave ceremony roster."
+
+      - alert: ConclaveBackupNever
+        expr: min by (job) (conclave_alert{name="backup-never"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "backup-never: without a backup, the keys are lost with the cluster."
+          description: "Run conclave help backup."
+
+      - alert: ConclaveDestructionComing
+        expr: max by (job) (conclave_alert{name="destruction-coming"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "destruction-coming: a destruction can be cancelled only until its date."
+          description: "Run conclave key list --due-within 30d."
+
+      - alert: ConclaveKeyCompromised
+        expr: max by (job) (conclave_alert{name="key-compromised"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "key-compromised: what it protected may need to be replaced."
+          description: "Run conclave help stolen-key."
+
+      - alert: ConclaveNodeDrained
+        expr: max by (job) (conclave_alert{name="node-drained"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "node-drained: it uses no key, and it stays sealed after a restart."
+          description: "Run conclave node undrain NODE."

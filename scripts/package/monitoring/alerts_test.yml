@@ -335,3 +335,29 @@ tests:
           - {labels: '{alertname="ConclaveIssuersDistrusted"}', value: 1}
           - {labels: '{alertname="ConclaveReviewsOverdue"}', value: 1}
           - {labels: '{alertname="ConclaveApprovalsWaiting"}', value: 1}
+
+  - name: rules that follow the gauge conclave_alert
+    interval: 1m
+    input_series:
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-held"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="restriction-unheard"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="roster-outdated"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="backup-never"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-coming"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="key-compromised"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained"}', values: 1+0x5}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
+          - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}
+          - {labels: '{alertname="ConclaveKeysHeld"}', value: 1}
+          - {labels: '{alertname="ConclaveRestrictionUnheard"}', value: 1}
+          - {labels: '{alertname="ConclaveRosterOutdated"}', value: 1}
+          - {labels: '{alertname="ConclaveBackupNever"}', value: 1}
+          - {labels: '{alertname="ConclaveDestructionComing"}', value: 1}
+          - {labels: '{alertname="ConclaveKeyCompromised"}', value: 1}
+          - {labels: '{alertname="ConclaveNodeDrained"}', value: 1}

@@ -1,0 +1,41 @@
+package advice
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// StatusClient asks for the status.
+type StatusClient interface {
+	Status(context.Context, *vaultpb.StatusRequest, ...grpc.CallOption) (*vaultpb.StatusReply, error)
+}
+
+// Status returns the status and, apart from its alerts, the notices that the nodes have raised.
+func Status(ctx context.Context, c StatusClient) (*vaultpb.StatusReply, []*vaultpb.Alert, error) {
+	s, err := c.Status(metadata.AppendToOutgoingContext(ctx, alert.NoticesHeader, "1"), &vaultpb.StatusRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	isNotice := func(a *vaultpb.Alert) bool { return a.GetSeverity() == alert.Notice }
+	notices := slices.DeleteFunc(slices.Clone(s.GetAlerts()), func(a *vaultpb.Alert) bool { return !isNotice(a) })
+	s.Alerts = slices.DeleteFunc(s.GetAlerts(), isNotice)
+	return s, notices, nil
+}
+
+// NoticeLines returns one line for each notice that Warnings does not describe already.
+func NoticeLines(notices []*vaultpb.Alert) (lines []string) {
+	for _, a := range notices {
+		if !slices.ContainsFunc(details, func(d detail) bool { return d.condition == a.GetName() }) {
+			lines = append(lines, quote.Line(fmt.Sprintf("%s; see: %s", a.GetWhat(), a.GetNext())))
+		}
+	}
+	return lines
+}

@@ -1,0 +1,21 @@
+package alert_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/conclave-vault/conclave/vault/alert"
+)
+
+func TestThePrometheusRulesAreCurrent(t *testing.T) {
+	const file = "../../scripts/package/monitoring/alerts.yml"
+	want := alert.PrometheusRules()
+	if os.Getenv("UPDATE_ALERTS") != "" {
+		if err := os.WriteFile(file, []byte(want), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(file); err != nil || string(got) != want {
+		t.Errorf("%s is not current (%v); run: UPDATE_ALERTS=1 go test ./vault/alert -run Prometheus", file, err)
+	}
+}
