@@ -412,6 +412,7 @@ func ParseAction(name string) (*Deed, error) {
 //	requested, basis       what approvers sign of it: see execution.request
 //	by                     which node may report it: see MayReport. Without this method none may
 //	dated, grows, urgent   see Dated, Grows and urgent
+//	replay                 what a restore does with it, if it has the trait Restricts or Replaces: see replayer
 type Command interface {
 	apply(*execution) error
 }

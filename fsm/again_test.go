@@ -224,7 +224,7 @@ func TestEveryCommandIsDecided(t *testing.T) {
 		l.restored.index++
 		one, _ := l.restored.m.TakeAgain(l.restored.index, fsm.Entry{Command: c, Actor: "spiffe://demo/administrator/alice", Time: l.restored.clock}, l.restored.clock)
 		if !one.Applied && one.Held == "" {
-			t.Errorf("%s: a restore forgets it: State.takes does not know %T", d.Action, c)
+			t.Errorf("%s: a restore forgets it: %T.replay takes nothing away", d.Action, c)
 		}
 	}
 }

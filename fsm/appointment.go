@@ -135,3 +135,15 @@ func (c SignAppointment) apply(x *execution) error {
 	}
 	return nil
 }
+
+// replay revokes every administrator by name. The lifecycle log has the command only if it dismissed all others.
+func (SignAppointment) replay(r *restore) Taken {
+	var parts []Command
+	for _, c := range r.state.certificates.Values() {
+		one := RevokeCertificates{Role: c.Role, Name: c.Name, Reason: "custodians had made somebody else the only administrator"}
+		if c.Role == RoleAdministrator && c.RevokedAt == 0 && !slices.Contains(parts, Command(one)) {
+			parts = append(parts, one)
+		}
+	}
+	return r.repeat(clusterSubject, parts...)
+}

@@ -283,6 +283,13 @@ func (c RequireApproval) apply(x *execution) error {
 	return nil
 }
 
+func (c RequireApproval) replay(r *restore) Taken {
+	if !r.state.Approvals().Rule(c.Rule.Operation).lower(c.Rule) {
+		return Taken{}
+	}
+	return r.repeat(clusterSubject, c)
+}
+
 // errUnapproved stops a command that needs approval; execution.approved takes it from there.
 var errUnapproved = errors.New("it needs approval")
 

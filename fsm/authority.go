@@ -82,6 +82,25 @@ func (c ReplaceAuthority) apply(x *execution) error {
 	return nil
 }
 
+func (ReplaceAuthority) replay(r *restore) Taken { return r.outliveAuthority(r.authorityReplaced()) }
+
+// outliveAuthority makes the nodes replace the backup's CA by themselves, and logs why. The CA's key is not ended, because it
+// vouches for the next one.
+func (r *restore) outliveAuthority(why Event) Taken {
+	r.state.cluster.Authority.Outlived = r.index
+	why.Command = r.encoded()
+	r.emit(why)
+	return Taken{Applied: true}
+}
+
+// authorityReplaced is the event which says that the lost epoch had replaced the CA.
+func (r *restore) authorityReplaced() Event {
+	return Event{
+		Subject: clusterSubject, SubjectID: r.state.cluster.ID, From: string(r.state.cluster.Authority.Key),
+		Reason: "it was replaced in the lost epoch: the nodes make another one",
+	}
+}
+
 // CertifyNode is a member's word that the authority has signed its certificate for clients.
 type CertifyNode struct {
 	Node        NodeID `cbor:"1,keyasint,omitempty"`

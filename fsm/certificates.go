@@ -265,6 +265,8 @@ func (c RevokeCertificates) apply(x *execution) error {
 	return nil
 }
 
+func (c RevokeCertificates) replay(r *restore) Taken { return r.repeat(clusterSubject, c) }
+
 func (c Certificate) revoke(x *execution, reason string) {
 	c.RevokedAt, c.Reason = x.index, reason
 	x.state.certificates.Set(c.Serial, &c)

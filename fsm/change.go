@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -72,6 +73,66 @@ func (c ChangeKey) apply(x *execution) error {
 		k.endRequestsOfThief(x)
 	}
 	return nil
+}
+
+func (c ChangeKey) replay(r *restore) Taken {
+	switch {
+	case c.Name.Own() && c.Name == r.state.cluster.Authority.Key: // nodes end the key of a CA that was replaced
+		return r.outliveAuthority(r.authorityReplaced())
+	case c.meaning() == ActionCompromise:
+		return c.replayCompromise(r)
+	}
+	return c.replayTransition(r)
+}
+
+// replayTransition changes the versions that are here. A refusal is no obstacle by itself, since the restriction may be in
+// force already: what counts is whether a version could still be used.
+func (c ChangeKey) replayTransition(r *restore) Taken {
+	if !r.deed.Has(Restricts) || r.state.KeyRecord(c.Name) == nil {
+		return Taken{}
+	}
+	c.Taints = nil // see replayCompromise
+	if c.Action == ActionSuspend {
+		r.cannot(c.supersedes(r.execution)...)
+	}
+	result := r.try(c)
+	r.state.KeyRecord(c.Name).awaitOrder(r.execution)
+	switch {
+	case c.leaves(r.state.KeyRecord(c.Name)):
+		r.cannot(strings.TrimPrefix(result.Message+"; a version could still be used", "; "))
+	case result.Code == CodeNotFound && c.meaning() == ActionCompromise:
+		r.cannot(result.Message + ", and it was compromised")
+	case result.Code == CodeOK:
+		r.applied = true
+	}
+	return r.finish(keySubject(c.Name))
+}
+
+// supersedes is for a suspension that meets an earlier one, whose end is not applied again. The versions get the later reason.
+// It returns what an administrator must hear before the key is resumed.
+func (c ChangeKey) supersedes(x *execution) (against []string) {
+	k := *x.state.KeyRecord(c.Name)
+	k.Versions = slices.Clone(k.Versions)
+	for i, v := range k.Versions {
+		if was := v.stillSuspended().Suspension; was != nil && v.underlying() < StateCompromised && was.Reason != c.Reason && (c.Version == 0 || c.Version == v.Version) {
+			against = []string{fmt.Sprintf("it was suspended anew (%s) after an earlier suspension (%s)", clip(c.Reason), clip(was.Reason))}
+			k.Versions[i].Suspension = &Suspension{x.index, c.Reason}
+			if v.underlying() == StateSuspended {
+				k.Versions[i].Reason = c.Reason
+			}
+		}
+	}
+	if against != nil {
+		x.state.setKey(k)
+	}
+	return against
+}
+
+// leaves reports whether a version that the command was about can be used in spite of it, or could become active by its date.
+func (c ChangeKey) leaves(k *Key) bool {
+	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
+		return (c.Version == 0 || c.Version == v.Version) && (c.Action != ActionDestroy && v.underlying() <= StateActive || c.Action == ActionDestroy && v.State < StateDestroyScheduled)
+	})
 }
 
 func (c ChangeKey) change(x *execution, k Key, fit []Version) {

@@ -90,6 +90,17 @@ func (c CreateClass) apply(x *execution) error {
 	return nil
 }
 
+// replay creates the class, which gives nobody a right. It may have replaced a deleted class of the same name.
+func (c CreateClass) replay(r *restore) Taken {
+	switch was, known := r.state.Classes().Get(c.Class.Name); {
+	case !known:
+		return r.repeat(classSubject(c.Class.Name), c)
+	case narrows(c.Class.normal(), was):
+		return r.repeat(classSubject(was.Name), UpdateClass{Class: c.Class})
+	}
+	return Taken{}
+}
+
 // apply is a restriction if it forbids anything: nodes that have not applied it go by the old controls.
 func (c UpdateClass) apply(x *execution) error {
 	if err := ValidClass(c.Class); err != nil {
@@ -122,6 +133,21 @@ func (c UpdateClass) apply(x *execution) error {
 	is.put(x, was)
 	x.emit(Event{Subject: classSubject(is.Name), Reason: c.Reason, Detail: is.told(was)})
 	return nil
+}
+
+func (c UpdateClass) replay(r *restore) Taken {
+	was, known := r.state.Classes().Get(c.Class.Name)
+	if !known {
+		return Taken{}
+	}
+	if longer(c.Class.OriginatorPeriod, was.OriginatorPeriod) {
+		r.cannot(postponed)
+	}
+	if !narrows(c.Class.normal(), was) {
+		return r.finish(classSubject(was.Name))
+	}
+	c.Revision = 0
+	return r.repeat(classSubject(was.Name), c)
 }
 
 func (x *execution) changeableClass(name string) (Class, error) {
@@ -326,6 +352,17 @@ func (c SetKeyClass) apply(x *execution) error {
 		Detail: strings.TrimSpace("from=" + was.Name + " class=" + is.Name + " " + is.told(was)),
 	})
 	return nil
+}
+
+// replay moves the key even if that takes nothing away now, because the class may be narrowed later.
+func (c SetKeyClass) replay(r *restore) Taken {
+	if k := r.livingKey(c.Name); k == nil || k.Class == c.Class {
+		return Taken{}
+	}
+	if hold := r.state.cluster.Hold; hold != nil && slices.Contains(hold.Lacking, classSubject(c.Class)) {
+		r.cannot("class " + c.Class + " lacks a restriction")
+	}
+	return r.repeat(keySubject(c.Name), c)
 }
 
 // ClassEffect is what a change of class means for a version of a key.

@@ -38,6 +38,24 @@ func (c ExecuteDue) apply(x *execution) error {
 	}
 }
 
+// replay ends the period, whatever is planned here.
+func (c ExecuteDue) replay(r *restore) Taken {
+	k := r.livingKey(KeyName(c.Subject))
+	if k == nil || !c.restricts() {
+		return Taken{}
+	}
+	c.Revision = k.Revision
+	switch v, has := k.Version(c.Version); {
+	case !has && c.Kind == DueDeactivate && k.PrimaryVersion().State == StateActive:
+		// A version that is lost has ended. This update fails, which holds the key.
+		return r.repeat(keySubject(k.Name), UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: new(r.state.now)})
+	case has && c.Kind == DueDeactivate && v.State < StateDeactivated,
+		has && c.Kind == DueProcessingEnd && v.State <= StateDeactivated && !v.processingEnded():
+		return r.repeat(keySubject(k.Name), c)
+	}
+	return Taken{}
+}
+
 func notDue(d Due) error {
 	return refuse(CodeVersionConflict, "%s of %s, version %d, is not due at %s in revision %d: it was done or changed", d.Kind, clip(d.Subject), d.Version, stamp(d.At), d.Revision)
 }

@@ -103,6 +103,14 @@ func (c BeginEpoch) apply(x *execution) error {
 	return nil
 }
 
+// replay is for an epoch that began incomplete: all keys are held again, and the administrators dismissed.
+func (BeginEpoch) replay(r *restore) Taken {
+	r.cannot("the lost epoch had not heard of everything either when it began")
+	taken := r.finish(clusterSubject)
+	r.dismissAdministrators(newEpoch)
+	return taken
+}
+
 func (c BeginEpoch) check(x *execution) error {
 	current, ok := x.state.Roster()
 	if !ok {

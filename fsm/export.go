@@ -57,16 +57,16 @@ func (c ExportKey) apply(x *execution) error {
 	return nil
 }
 
-// recordAgain is for a restore. The version has left, whether or not it could now.
-func (c ExportKey) recordAgain(x *execution) (Taken, []Event) {
-	k, _ := x.state.Key(c.Name)
+// replay records that the version has left, whether or not it could be exported now.
+func (c ExportKey) replay(r *restore) Taken {
+	k, _ := r.state.Key(c.Name)
 	v, has := k.Version(c.Version)
 	if k.ID != c.ID || !has {
-		return Taken{}, nil
+		return Taken{}
 	}
-	x.command = x.encoded()
-	c.record(x, k, v, min(x.first, x.state.now))
-	return Taken{Applied: true}, x.events
+	r.command = r.encoded()
+	c.record(r.execution, k, v, min(r.first, r.state.now))
+	return Taken{Applied: true}
 }
 
 func (c ExportKey) record(x *execution, k Key, v KeyVersion, at Time) {

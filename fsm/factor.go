@@ -179,3 +179,5 @@ func (c ResetFactor) apply(x *execution) error {
 	x.emit(Event{Subject: identitySubject(who), From: "enrolled", Reason: c.Reason})
 	return nil
 }
+
+func (c ResetFactor) replay(r *restore) Taken { return r.repeat(clusterSubject, c) }

@@ -196,18 +196,24 @@ func (c TrustAuthority) apply(x *execution) error {
 	return nil
 }
 
-// endAgain is for a restore: what the order ended is ended again. Sessions are, and a rule that it replaced, whose authority may have been stolen. The record stays for its denials.
-func (c TrustAuthority) endAgain(x *execution) {
-	was := x.state.Foreign().Authority(c.Authority.Name)
+// replay ends the sessions again, and the rule that the command replaced, whose CA may be compromised. The record stays for its
+// denials. An authority that the backup lacks is not trusted.
+func (c TrustAuthority) replay(r *restore) Taken {
+	was := r.state.Foreign().Authority(c.Authority.Name)
 	if was == nil {
-		return
+		return Taken{}
 	}
-	if !was.sameRule(c.Authority) {
+	replaced := !was.sameRule(c.Authority)
+	if replaced {
 		a := *was
 		a.Outdated = true
-		x.state.foreign.Set(a.Name, &a)
+		r.state.foreign.Set(a.Name, &a)
 	}
-	x.endSessions(was.Name, "", "its provider's settings were changed")
+	r.endSessions(was.Name, "", "its provider's settings were changed")
+	if replaced {
+		return r.repeat(foreignSubject(was.Name), c)
+	}
+	return Taken{Applied: len(r.events) > 0}
 }
 
 // Stands says why the rule lets nobody in; nil if nothing is against it.
@@ -312,6 +318,8 @@ func (c DistrustAuthority) apply(x *execution) error {
 	return nil
 }
 
+func (c DistrustAuthority) replay(r *restore) Taken { return r.repeat(clusterSubject, c) }
+
 func (x *execution) foreignNamed(name string) (ForeignAuthority, error) {
 	a := x.state.Foreign().Authority(name)
 	if a == nil {
@@ -387,6 +395,21 @@ func (c DenyForeign) apply(x *execution) error {
 	}
 	x.state.foreign.Set(a.Name, &a)
 	return nil
+}
+
+func (c DenyForeign) replay(r *restore) Taken {
+	if c.Undo {
+		return Taken{}
+	}
+	if c.Serial == "" || r.state.Foreign().Authority(c.Authority) != nil {
+		return r.repeat(foreignSubject(c.Authority), c)
+	}
+	var parts []Command // the rule is newer than the backup, and any of those here may be for the same company
+	for _, a := range r.state.Foreign().Authorities() {
+		c.Authority = a.Name
+		parts = append(parts, c)
+	}
+	return r.repeat(clusterSubject, parts...)
 }
 
 func (c DenyForeign) check() error {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // ChangeGrants removes grants and adds others, all or none.
@@ -88,6 +89,24 @@ func (c ChangeGrants) apply(x *execution) error {
 		x.emit(Event{Subject: grantSubject(g.ID()), SubjectID: g.ID(), To: "in force", Reason: c.Reason, Detail: g.String()})
 	}
 	return nil
+}
+
+// replay removes the grants and adds the denies, one by one. A deny of a group also reaches the members that the restore left out.
+func (c ChangeGrants) replay(r *restore) Taken {
+	narrowing, _ := c.narrowing()
+	var parts []Command
+	for _, rule := range narrowing.Remove {
+		parts = append(parts, ChangeGrants{Remove: []Rule{rule}, Reason: c.Reason})
+	}
+	for _, g := range narrowing.Add {
+		parts = append(parts, ChangeGrants{Add: []Grant{g}, Reason: c.Reason})
+		if group := r.state.Access().Group(strings.TrimPrefix(string(g.Who), "@")); group != nil && g.Who.IsGroup() {
+			for _, g.Who = range group.Absent {
+				parts = append(parts, ChangeGrants{Add: []Grant{g}, Reason: c.Reason})
+			}
+		}
+	}
+	return r.repeat(clusterSubject, parts...)
 }
 
 func (g *Grant) remove(x *execution, reason, detail string) {

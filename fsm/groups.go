@@ -223,6 +223,11 @@ func (c ChangeGroup) apply(x *execution) error {
 	return nil
 }
 
+func (c ChangeGroup) replay(r *restore) Taken {
+	c.noteAbsent(r.state)
+	return r.repeat(clusterSubject, c.takes(r.state)...)
+}
+
 // changed returns the group as it will be.
 func (c ChangeGroup) changed(x *execution) (Group, error) {
 	next := Group{Name: c.Name, Revision: x.index}

@@ -285,6 +285,33 @@ func (c RevokeIssued) key() KeyName { return c.Key }
 
 func (c RevokeIssued) apply(x *execution) error { return c.revoke(x, "") }
 
+func (c RevokeIssued) replay(r *restore) Taken { return c.replayAs(r, c) }
+
+// replayAs replays a revocation by the given command, which is a RevokeIssued or a WithdrawIssued.
+func (c RevokeIssued) replayAs(r *restore, command Command) Taken {
+	r.cannot(c.unheard(r.state)...)
+	subject := r.issuerSubject(c.Key)
+	if subject == "" || !c.NotAfter.Add(RevocationMemory).After(r.state.now) {
+		return r.finish(subject)
+	}
+	return r.repeat(subject, command)
+}
+
+// revokeAbove is all that helps where an authority's key is lost: verifiers take a list of revocations only from the key that signed the certificate.
+const revokeAbove = "revoke the authority's certificate at its parent (conclave ca revoke --certificate), or have verifiers drop it if it is a root"
+
+// unheard: nobody signs the revocations of a lost version. Servers of SSH take their list without a signature, while its key is here.
+func (c RevokeIssued) unheard(s *State) []string {
+	switch k := s.KeyRecord(c.Key); {
+	case !c.NotAfter.After(s.now):
+	case k == nil:
+		return []string{"its issuer is lost, so no verifier hears of it: have them trust that issuer no more"}
+	case k.Issues == IssuesX509 && k.lacks(c.Version):
+		return []string{fmt.Sprintf("version %d is lost, so no verifier hears of it: %s", c.Version, revokeAbove)}
+	}
+	return nil
+}
+
 // revoke: a second revocation changes nothing but a cause that has turned out to be a theft. It has a barrier all the same, so nobody hears "done" too early.
 func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	k, is, err := IssuersOf(x.state).change(x, c.Key)
@@ -338,6 +365,8 @@ func (c WithdrawIssued) apply(x *execution) error {
 	}
 	return RevokeIssued(c).revoke(x, x.entry.Actor)
 }
+
+func (c WithdrawIssued) replay(r *restore) Taken { return RevokeIssued(c).replayAs(r, c) }
 
 // RevokedAbove finds the lowest certificate in a chain that is revoked, or whose public key has ended with another certificate; nil if there is none.
 func (is Issuers) RevokedAbove(c Chain) *Issued {

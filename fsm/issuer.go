@@ -344,6 +344,26 @@ func (c SetIssuer) apply(x *execution) error {
 	return nil
 }
 
+// replay installs nothing, and holds the key: a later certificate may allow less or more, which replicas cannot read.
+func (c SetIssuer) replay(r *restore) Taken {
+	is, subject := IssuersOf(r.state).Of(c.Key), r.issuerSubject(c.Key)
+	if c.Chain != nil && r.state.KeyRecord(c.Key).lacks(c.Chain.Version) {
+		r.cannot(fmt.Sprintf("version %d is lost, and cannot revoke what it has issued: %s", c.Chain.Version, revokeAbove))
+	}
+	if subject == "" {
+		return r.finish("")
+	}
+	if c.Chain != nil && len(is.Chains) > 0 {
+		if had, _ := is.Chain(c.Chain.Version); !slices.EqualFunc(had.Certificates, c.Chain.Certificates, bytes.Equal) {
+			r.cannot("it got a certificate that may allow less than the one here: compare them (conclave ca show), and give it one again")
+		}
+	}
+	if c.URL != nil && is.URL != "" && *c.URL != is.URL {
+		r.cannot(fmt.Sprintf("its address was changed to %q: do that again (conclave ca publish)", *c.URL))
+	}
+	return r.finish(subject)
+}
+
 func (c Chain) check(x *execution, k Key, others int) error {
 	v, has := k.Version(c.Version)
 	switch {
@@ -426,6 +446,15 @@ func (c SetTemplate) apply(x *execution) error {
 	return nil
 }
 
+// replay deletes a template that has changed since the backup, because two templates cannot be compared.
+func (c SetTemplate) replay(r *restore) Taken {
+	was, has := IssuersOf(r.state).Of(c.Key).Template(c.Template.Name)
+	if !has || was.told() == c.Template.told() {
+		return Taken{}
+	}
+	return DeleteTemplate{c.Key, was.Name}.replay(r)
+}
+
 func (i *Issuer) without(template string) []Template {
 	return slices.DeleteFunc(slices.Clone(i.Templates), func(t Template) bool { return t.Name == template })
 }
@@ -456,27 +485,10 @@ func (c DeleteTemplate) apply(x *execution) error {
 	return nil
 }
 
-// takesIssuing is takes for the commands of issuers. Two templates cannot be compared, so one that has changed since the backup is deleted.
-func takesIssuing(s *State, c Command) ([]Command, string) {
-	switch c := c.(type) {
-	case SetTemplate:
-		if was, has := IssuersOf(s).Of(c.Key).Template(c.Template.Name); has && was.told() != c.Template.told() {
-			return takesIssuing(s, DeleteTemplate{c.Key, was.Name})
-		}
-	case DeleteTemplate:
-		if is := IssuersOf(s).Of(c.Key); len(is.without(c.Name)) < len(is.Templates) && !IssuersOf(s).ended(is) {
-			return []Command{c}, keySubject(c.Key)
-		}
-	case WithdrawIssued:
-		if parts, about := takesIssuing(s, RevokeIssued(c)); parts != nil {
-			return []Command{c}, about
-		}
-	case RevokeIssued:
-		if _, lives := s.keys.Get(c.Key); lives && c.NotAfter.Add(RevocationMemory).After(s.now) {
-			return []Command{c}, keySubject(c.Key)
-		}
-	default:
-		return takesAccess(s, c)
+func (c DeleteTemplate) replay(r *restore) Taken {
+	is := IssuersOf(r.state).Of(c.Key)
+	if len(is.without(c.Name)) == len(is.Templates) || IssuersOf(r.state).ended(is) {
+		return Taken{}
 	}
-	return nil, ""
+	return r.repeat(keySubject(c.Key), c)
 }

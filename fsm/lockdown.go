@@ -147,6 +147,20 @@ func (c StartLockdown) apply(x *execution) error {
 	return nil
 }
 
+// replay starts the lockdown again, and holds the keys that it chose in the lost epoch but does not choose here.
+func (c StartLockdown) replay(r *restore) Taken {
+	taken := r.repeat(clusterSubject, c)
+	missed := c.missed(r.state)
+	if taken.Held != "" || len(missed) == 0 {
+		return taken
+	}
+	const why = "the lockdown chose keys by a label or an owner that they may have got after the backup"
+	for _, subject := range missed {
+		r.hold(subject, why)
+	}
+	return Taken{Held: strings.Join(missed, ", "), Why: why}
+}
+
 func (s Selector) others(state *State) []Lockdown {
 	return slices.DeleteFunc(slices.Clone(state.cluster.Lockdowns), func(l Lockdown) bool { return l.Selector == s })
 }

@@ -204,7 +204,7 @@ func (c UpdateKey) apply(x *execution) error {
 	if err := cmp.Or(x.demandAll(old.Class, amounts), x.demandIf(c.admits(&old), approveGrant), x.keepLockdowns(&old, &k), x.state.cluster.Hold.keep(x, &old, &k)); err != nil {
 		return err
 	}
-	if len(c.takes(&old)) == 0 && putsOff(x.state, c) == "" && !c.locksDown(x.state) && k.Primary == old.Primary {
+	if len(c.takes(&old)) == 0 && !c.postpones(x.state) && !c.locksDown(x.state) && k.Primary == old.Primary {
 		x.gives()
 	} else if c.Version == 0 && (c.ActivateAt != nil || c.DeactivateAt != nil) { // the log names the version: a backup may have another primary one
 		c.Version = old.Primary
@@ -226,6 +226,107 @@ func (c UpdateKey) apply(x *execution) error {
 	}
 	x.emit(e)
 	return nil
+}
+
+func (c UpdateKey) replay(r *restore) Taken {
+	if c.postpones(r.state) {
+		r.cannot(postponed)
+	}
+	if c.locksDown(r.state) {
+		r.cannot("it brought the key under a lockdown: give it the label or the owner again")
+	}
+	r.cannot(c.turnsAway(r.state)...)
+	var parts []Command
+	if k := r.livingKey(c.Name); k != nil {
+		parts = append(c.takes(k), c.endsLater(k)...)
+	}
+	return r.repeat(keySubject(c.Name), parts...)
+}
+
+// postpones reports whether the update postpones or removes the final end of the key.
+func (c UpdateKey) postpones(s *State) bool {
+	k := s.KeyRecord(c.Name)
+	if k == nil || c.DeactivateAt == nil || s.Schedule().finalEnd(k).IsZero() || cmp.Or(c.Version, k.Primary) != k.Primary {
+		return false
+	}
+	d := k.PrimaryVersion().Dates
+	return d != nil && !d.DeactivateAt.IsZero() && (c.DeactivateAt.IsZero() || c.DeactivateAt.After(d.DeactivateAt))
+}
+
+// turnsAway: another version than the one that was chosen is the primary one here, or will be on its date. The choice is not repeated, because it can put a key into use again.
+func (c UpdateKey) turnsAway(s *State) []string {
+	k, lives := s.keys.Get(c.Name)
+	if !lives || c.Primary == 0 {
+		return nil
+	}
+	if c.Primary == k.Primary && !slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Version > k.Primary && v.underlying() == StatePreActive }) {
+		return nil
+	}
+	return []string{fmt.Sprintf("it made version %d the primary one, and here another would protect: choose again (conclave key set-primary), or rotate", c.Primary)}
+}
+
+// takes is what of an update takes away from a key: who uses it, its export, or time. Each part is applied alone, so one that fails does not stop the others.
+func (c UpdateKey) takes(k *Key) (parts []Command) {
+	if c, less := c.takesRights(k); less {
+		parts = append(parts, c)
+	}
+	if c, less := c.takesTime(k); less {
+		parts = append(parts, c)
+	}
+	if c.RotateEvery != nil && longer(k.RotateEvery, *c.RotateEvery) {
+		parts = append(parts, UpdateKey{Name: k.Name, RotateEvery: c.RotateEvery})
+	}
+	return parts
+}
+
+// endsLater is the end of a version that is not here, which may have been the end of the key. It fails, and that holds the key.
+func (c UpdateKey) endsLater(k *Key) []Command {
+	if _, has := k.Version(cmp.Or(c.Version, k.Primary)); has || c.DeactivateAt == nil || c.DeactivateAt.IsZero() || k.PrimaryVersion().underlying() >= StateDeactivated {
+		return nil
+	}
+	return []Command{UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: c.DeactivateAt}}
+}
+
+// takesTime: a version that is here is to begin later, or to end earlier.
+func (c UpdateKey) takesTime(k *Key) (UpdateKey, bool) {
+	v, _ := k.Version(cmp.Or(c.Version, k.Primary))
+	again, planned := UpdateKey{Name: k.Name, Version: v.Version}, Dates{}
+	if v.Dates != nil {
+		planned = *v.Dates
+	}
+	if at := c.ActivateAt; at != nil && v.State == StatePreActive && !planned.ActivateAt.IsZero() && at.After(planned.ActivateAt) {
+		again.ActivateAt = at
+	}
+	if at := c.DeactivateAt; at != nil && !at.IsZero() && v.Version != 0 && v.underlying() < StateDeactivated &&
+		(planned.DeactivateAt.IsZero() || at.Before(planned.DeactivateAt)) {
+		again.DeactivateAt = at
+	}
+	return again, again.dated()
+}
+
+// takesRights is what of an update takes the right to use the key, or to export it, away.
+func (c UpdateKey) takesRights(k *Key) (UpdateKey, bool) {
+	again := UpdateKey{Name: k.Name, NeverExportable: c.NeverExportable && !k.NeverExportable}
+	had := k.Users()
+	after := had
+	if slices.Contains(c.RemoveLabels, UsersLabel) {
+		after = nil
+	}
+	for _, l := range c.SetLabels {
+		if l.Name == UsersLabel {
+			after = splitUsers(l.Value)
+		}
+	}
+	stay := slices.DeleteFunc(slices.Clone(had), func(user string) bool { return !slices.Contains(after, user) })
+	switch {
+	case len(stay) == len(had):
+		return again, again.NeverExportable
+	case len(stay) == 0:
+		again.RemoveLabels = []string{UsersLabel}
+	default:
+		again.SetLabels = []Label{{Name: UsersLabel, Value: strings.Join(stay, ",")}}
+	}
+	return again, true
 }
 
 // updated returns the key as it will be, and a list of what changed.

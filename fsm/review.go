@@ -86,6 +86,17 @@ func (c DecideReview) apply(x *execution) error {
 	return nil
 }
 
+// replay removes the grants. The lifecycle log has the command only if it revoked them.
+func (c DecideReview) replay(r *restore) Taken {
+	var parts []Command
+	for _, id := range c.Grants {
+		if g := r.state.Access().Grant(id); g != nil {
+			parts = append(parts, ChangeGrants{Remove: []Rule{g.Rule}, Reason: c.Reason})
+		}
+	}
+	return r.repeat(clusterSubject, parts...)
+}
+
 func (c DecideReview) check(x *execution) error {
 	if n := len(c.Grants); n == 0 || n > maxReviewed {
 		return invalid("a reviewer decides on 1 to %d grants at a time, not on %d", maxReviewed, n)

@@ -113,6 +113,9 @@ func (c DrainNode) apply(x *execution) error {
 	return nil
 }
 
+// replay does nothing: the restored cluster has other nodes.
+func (DrainNode) replay(*restore) Taken { return Taken{} }
+
 // order stores a node with an order that opens a barrier.
 func (n Node) order(x *execution, from, to Standing, reason, detail string) {
 	x.state.nodes.Set(n.ID, &n)
@@ -206,6 +209,17 @@ func (c RemoveNode) apply(x *execution) error {
 	x.abortRostersOf(n.ID)
 	c.revokeSeenTokens(x)
 	return nil
+}
+
+// replay matters only for a stolen node, because the restored cluster has other nodes. The event repeats the lost one, so that
+// anyone who verifies signatures learns that the node was stolen.
+func (c RemoveNode) replay(r *restore) Taken {
+	if !c.Stolen {
+		return Taken{}
+	}
+	taken := r.outliveAuthority(Event{Subject: nodeSubject(c.Node), To: StandingRemoving.String(), Reason: c.Reason, Detail: stolen})
+	c.revokeSeenTokens(r.execution)
+	return taken
 }
 
 // mayLeave: one that somebody else may have is removed whatever it owes.

@@ -155,6 +155,14 @@ func (c OpenSession) apply(x *execution) error {
 	return nil
 }
 
+// replay repeats a first login, which ties the name to its person. No session comes back.
+func (c OpenSession) replay(r *restore) Taken {
+	if _, known := c.person(r.state); known || r.state.Foreign().Authority(c.Provider) == nil {
+		return Taken{}
+	}
+	return r.repeat(foreignSubject(c.Provider), c)
+}
+
 // remember ties a subject to its identity. A restore repeats that of a first login, or the name could go to another person, with its grants and without its denials.
 func (c OpenSession) remember(x *execution, who person) {
 	identity := Identity{ID: who.ID, Since: x.index, Groups: c.Session.Groups, Called: c.Name}

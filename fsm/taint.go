@@ -32,32 +32,35 @@ func (c ChangeKey) logTaints(x *execution, k Key, fit []Version) {
 	x.command = must(EncodeCommand(c))
 }
 
-// compromiseAgain is TakeAgain for a compromise: of the versions that are here, and of those that are lost.
-func (m *Machine) compromiseAgain(index uint64, e Entry, first Time, c ChangeKey) (taken Taken, events []Event) {
-	x, k := m.alone(index, e, first), m.work.KeyRecord(c.Name)
-	c.OccurredAt = cmp.Or(c.OccurredAt, min(first, m.work.now))
-	x.entry.Command = c // the next restore hears of the first date
-	if k != nil {
-		taken, events = m.restrictAgain(index, x.entry, first)
-	}
+// replayCompromise replays a compromise for the versions that are here, and keeps the hashes of those that are lost.
+func (c ChangeKey) replayCompromise(r *restore) Taken {
+	s, k := r.state, r.state.KeyRecord(c.Name)
+	c.OccurredAt = cmp.Or(c.OccurredAt, min(r.first, s.now))
+	r.entry.Command = c // the next restore hears of the first date
+	taken := c.replayTransition(r)
 	var kept int
 	for _, t := range c.Taints {
-		_, tainted := m.work.tainted.Get(string(t.Hash))
-		if was, _ := m.work.lostTaints.Get(string(t.Hash)); len(t.Hash) == 0 || tainted && !k.lacks(t.Version) || was != nil && (t.Partner || !was.Partner) {
+		_, tainted := s.tainted.Get(string(t.Hash))
+		was, _ := s.lostTaints.Get(string(t.Hash))
+		if len(t.Hash) == 0 || tainted && !k.lacks(t.Version) || was != nil && (t.Partner || !was.Partner) {
 			continue
 		}
-		m.work.lostTaints.Set(string(t.Hash), &t)
+		s.lostTaints.Set(string(t.Hash), &t)
 		kept++
 	}
 	if kept > 0 {
-		x.emit(Event{Action: "key.hold", Subject: keySubject(c.Name), Reason: "versions that were compromised are lost: their hashes are kept against an import", Detail: fmt.Sprintf("versions=%d", kept), Command: x.encoded()})
+		r.emit(Event{
+			Action: "key.hold", Subject: keySubject(c.Name), Detail: fmt.Sprintf("versions=%d", kept), Command: r.encoded(),
+			Reason: "versions that were compromised are lost: their hashes are kept against an import",
+		})
 	}
-	if unknown := c.unrecognised(m.work, k); unknown != "" {
-		taken.Applied, taken.Why = false, strings.TrimPrefix(taken.Why+"; "+unknown+", so the cluster would not refuse it: do not import it again", "; ")
+	if unknown := c.unrecognised(s, k); unknown != "" {
+		taken.Applied = false
+		taken.Why = strings.TrimPrefix(taken.Why+"; "+unknown+", so the cluster would not refuse it: do not import it again", "; ")
 	} else if kept > 0 && taken.Held == "" {
 		taken.Applied = true
 	}
-	return taken, append(events, x.events...)
+	return taken
 }
 
 // unrecognised says which lost versions an import would bring back, and why; empty: none. The key is nil if all of it is lost.

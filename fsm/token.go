@@ -135,6 +135,8 @@ func (c RevokeToken) apply(x *execution) error {
 	return RevokeCertificates{Serial: c.ID, Reason: c.Reason}.apply(x)
 }
 
+func (c RevokeToken) replay(r *restore) Taken { return r.repeat(clusterSubject, c) }
+
 func holderOf(s *State, id string) Actor {
 	c := s.CertificateRecord(id)
 	if c == nil {

@@ -251,3 +251,6 @@ func (c SealCluster) apply(x *execution) error {
 	x.result.Ceremony = "" // the order is about the cluster, whatever it ended
 	return nil
 }
+
+// replay does nothing: a restored cluster starts sealed.
+func (SealCluster) replay(*restore) Taken { return Taken{} }

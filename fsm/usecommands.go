@@ -73,6 +73,14 @@ func (c SetBudget) apply(x *execution) error {
 	return nil
 }
 
+func (c SetBudget) replay(r *restore) Taken {
+	k, ledger := r.livingKey(c.Name), r.state.Ledger()
+	if k == nil || ledger.limitIn(k, c.Limit).permits(ledger.Limit(k)) {
+		return Taken{}
+	}
+	return r.repeat(keySubject(k.Name), c)
+}
+
 // withLimit is u under another limit of the key's own. What the present window of the class's budget has seen goes with it.
 func (u Use) withLimit(x *execution, k *Key, limit UseLimit) Use {
 	had, has := !u.Limit.None(), !limit.None()
@@ -252,6 +260,9 @@ func (c LapseUse) apply(x *execution) error {
 	x.emit(Event{Subject: nodeSubject(n.ID), Reason: "nobody hears from it"})
 	return nil
 }
+
+// replay does nothing: no node of the restored cluster has reserved uses.
+func (LapseUse) replay(*restore) Taken { return Taken{} }
 
 // settleLapse notes when a lapse was in force everywhere.
 func (b PendingBarrier) settleLapse(x *execution) {
