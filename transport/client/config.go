@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Defaults and limits of Config.
@@ -97,18 +98,18 @@ func (c Config) String() string { return fmt.Sprintf("client of %v", c.Addresses
 // GoString is String.
 func (c Config) GoString() string { return c.String() }
 
-// LoadFiles fills CACert and Certificate from PEM files. certFile and keyFile may both be empty: then the caller has no
+// LoadFiles fills CACert and Certificate from PEM or DER files. certFile and keyFile may both be empty: then the caller has no
 // certificate, and learns from the node that it needs one.
 //
 // A client that was made so reads the files again when its certificate, or a node's, is refused: whoever renews them need not start the program again.
 func (c *Config) LoadFiles(caFile, certFile, keyFile string) error {
-	ca, err := os.ReadFile(caFile)
+	ca, err := textfile.ReadPEM(caFile)
 	if err != nil {
 		return fmt.Errorf("%w: CA certificate: %w", ErrConfig, err)
 	}
 	c.CACert = ca
 	if certFile != "" || keyFile != "" {
-		if c.Certificate, err = tls.LoadX509KeyPair(certFile, keyFile); err != nil {
+		if c.Certificate, err = textfile.ReadKeyPair(certFile, keyFile); err != nil {
 			return fmt.Errorf("%w: client certificate: %w", ErrConfig, err)
 		}
 	}
@@ -157,9 +158,9 @@ func checkAddress(a string) error {
 }
 
 func (c Config) roots() (*x509.CertPool, error) {
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(c.CACert) {
-		return nil, fmt.Errorf("%w: the CA certificate file holds no PEM certificate", ErrConfig)
+	pool, err := textfile.Pool(c.CACert)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the CA certificate file holds no PEM certificate that can be used: %w", ErrConfig, err)
 	}
 	return pool, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // How long an API token lasts if its request does not say.
@@ -83,7 +84,7 @@ func (c *Config) LoadToken(file string) error {
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, 1<<10))
-	token := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
+	token := strings.TrimSpace(string(textfile.Unmarked(text)))
 	if err == nil {
 		_, _, err = warrant.ParseToken(token)
 	}

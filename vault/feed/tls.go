@@ -2,10 +2,9 @@ package feed
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
 
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -17,18 +16,18 @@ func TLS(serverName, caFile, certFile, keyFile string) (*tls.Config, error) {
 	// Many receivers have no TLS 1.3, and RFC 9662 makes 1.2 the version that all must have.
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	if caFile != "" {
-		authorities, err := os.ReadFile(caFile)
+		authorities, err := textfile.ReadPEM(caFile)
 		if err != nil {
 			return nil, err
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(authorities) {
-			return nil, fmt.Errorf("%s has no certificate in PEM form", caFile)
+		if config.RootCAs, err = textfile.Pool(authorities); err != nil {
+			return nil, fmt.Errorf("%s has no certificate in PEM form: %w", caFile, err)
 		}
 	}
 	if certFile == "" {
 		return config, nil
 	}
-	cert, err := os.ReadFile(certFile)
+	cert, err := textfile.ReadPEM(certFile)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +36,7 @@ func TLS(serverName, caFile, certFile, keyFile string) (*tls.Config, error) {
 		return nil, err
 	}
 	defer clear(key)
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := textfile.KeyPair(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", certFile, keyFile, err)
 	}

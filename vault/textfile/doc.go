@@ -3,5 +3,5 @@
 // Use it for every PEM file and every secret line that a person hands in. encoding/pem skips a block that it cannot read and returns the next one, so a
 // mark before a server's certificate would turn an order about that certificate into one about its authority.
 //
-// It is a leaf, opens no file, and wipes the copies that it does not return.
+// It is a leaf, reads files only up to a limit, and wipes the copies that it does not return.
 package textfile

@@ -17,6 +17,7 @@ import (
 const (
 	mark      = "\ufeff"   // the byte order mark in UTF-8
 	wideMark  = "\xff\xfe" // and in UTF-16 as Windows writes it
+	bigMark   = "\xfe\xff" // and in big-endian UTF-16
 	begin     = "-----BEGIN"
 	end       = "-----END"
 	wideBegin = "-\x00B\x00E\x00G\x00I\x00N"
@@ -24,16 +25,21 @@ const (
 
 // Unmarked returns a copy of a file in UTF-8, without a byte order mark at its start. A file without a mark is copied as it is.
 func Unmarked(file []byte) []byte {
+	var order binary.ByteOrder = binary.LittleEndian
 	wide, is := bytes.CutPrefix(file, []byte(wideMark))
+	if !is {
+		wide, is = bytes.CutPrefix(file, []byte(bigMark))
+		order = binary.BigEndian
+	}
 	if !is || len(wide)%2 != 0 {
 		return bytes.Clone(bytes.TrimPrefix(file, []byte(mark)))
 	}
 	text := make([]byte, 0, len(wide)/2*3) // never grows, so no part of a secret stays behind
 	for ; len(wide) > 0; wide = wide[2:] {
-		c := rune(binary.LittleEndian.Uint16(wide))
+		c := rune(order.Uint16(wide))
 		if utf16.IsSurrogate(c) && len(wide) >= 4 {
 			wide = wide[2:]
-			c = utf16.DecodeRune(c, rune(binary.LittleEndian.Uint16(wide)))
+			c = utf16.DecodeRune(c, rune(order.Uint16(wide)))
 		}
 		text = utf8.AppendRune(text, c)
 	}
@@ -43,6 +49,9 @@ func Unmarked(file []byte) []byte {
 // Secret returns the PIN or passphrase in a file as somebody would type it: unmarked, and without line ends after it. Spaces count. It wipes file.
 func Secret(file []byte) []byte {
 	defer clear(file)
+	if bytes.HasPrefix(file, []byte(bigMark)) { // releases used such a file byte for byte, and what it protects must still open
+		return bytes.TrimRight(bytes.Clone(file), "\r\n")
+	}
 	return bytes.TrimRight(Unmarked(file), "\r\n")
 }
 
@@ -135,7 +144,7 @@ func Certificates(file []byte) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, errors.New("there is no PEM certificate; convert DER with: openssl x509 -inform der")
+		return nil, missing("PEM certificate", file, "; convert DER with: openssl x509 -inform der")
 	}
 	return all, nil
 }

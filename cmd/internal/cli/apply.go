@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -75,7 +76,9 @@ func (a *applier) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	usual := debug.SetGCPercent(10) // the tree is some 25 times the file, and by default the heap would grow to twice that
 	m, err := parseManifest(text)
+	debug.SetGCPercent(usual)
 	if err != nil {
 		return badArgument(a.path+": "+err.Error(), "conclave help bulk")
 	}
@@ -339,7 +342,7 @@ func (a *applier) write(ctx context.Context, s *step) (err error) {
 		reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: a.reason})
 	}
 	if l := want.Limit; err == nil && differs(specOf(reply.GetKey()).Limit, l) {
-		limit := &vaultpb.UseLimit{Operations: uint64(l.Operations), Bytes: uint64(l.Bytes), Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
+		limit := &vaultpb.UseLimit{Operations: l.Operations, Bytes: l.Bytes, Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
 		reply, err = c.SetBudget(ctx, &vaultpb.SetBudgetRequest{Name: s.Name, Limit: limit})
 	}
 	if err != nil || proto.Size(edit) == 0 {

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -287,15 +288,26 @@ func openJournal(path string) (_ *journal, err error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return nil, fmt.Errorf("another process works on %s (%w); wait until it ends", path, err)
 	}
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxJournal {
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() > maxJournal {
 		return nil, badArgument(path+" cannot hold results: they need a regular file of at most 1 GiB", "")
 	}
-	text, err := io.ReadAll(f)
-	if err != nil {
+	head := make([]byte, min(info.Size(), 64))
+	if _, err := f.ReadAt(head, 0); err != nil {
+		return nil, err
+	}
+	if bytes.HasPrefix(head, []byte("\xff\xfe")) || bytes.HasPrefix(head, []byte("\xfe\xff")) { // results are appended in UTF-8
+		return nil, badArgument(path+" is in UTF-16, so results cannot be added to it", "iconv -f UTF-16 -t UTF-8")
+	}
+	if !bytes.HasPrefix(bytes.TrimSpace(textfile.Unmarked(head)), []byte("{")) {
+		return nil, badArgument(path+" is no results file of conclave bulk: it does not begin with a JSON object", "")
+	}
+	text := make([]byte, info.Size())
+	if _, err := io.ReadFull(f, text); err != nil {
 		return nil, err
 	}
 	text = text[:bytes.LastIndexByte(text, '\n')+1] // a crash may have left half a line
-	j, err := parseJournal(text)
+	j, err := parseJournal(bytes.TrimPrefix(text, []byte("\ufeff")))
 	if err != nil {
 		return nil, badArgument(fmt.Sprintf("%s is no results file of conclave bulk: %v", path, err), "")
 	}

@@ -14,16 +14,21 @@ import (
 const oneKey = "keys:\n- name: a\n  algorithm: ed25519\n"
 
 var badManifests = map[string]string{
-	"":                                      "one YAML document",
-	oneKey + "---\n" + oneKey:               "one YAML document",
-	oneKey + "  users:\n":                   "line 4 has no value",
-	oneKey + "  user: [a]":                  "field user not found",
-	oneKey + "  users: ['a,b']":             "one name",
-	oneKey + "  labels: {users: a}":         "a field of their own",
-	oneKey + "  rotate_every: 90":           "not a duration",
-	oneKey + "  limit: {operations: 0}":     "needs operations or bytes",
-	oneKey + "  users: []\n  users: [root]": "already defined",
-	oneKey + oneKey[len("keys:\n"):]:        "described twice",
+	"":                                       "one YAML document",
+	oneKey + "---\n" + oneKey:                "one YAML document",
+	oneKey + "  users:\n":                    "line 4 has no value",
+	oneKey + "  user: [a]":                   "field user not found",
+	oneKey + "  users: ['a,b']":              "one name",
+	oneKey + "  labels: {users: a}":          "a field of their own",
+	oneKey + "  rotate_every: 6m":            "rotation period",
+	oneKey + "  description: >\n    a\n":     "the description",
+	oneKey + "  links: [likes=b]":            "link \"likes\"",
+	oneKey + "  issues: x509":                "issues no x509",
+	oneKey + "  limit: {bytes: 1, per: 1ms}": "period of a usage limit",
+	oneKey + "  rotate_every: 90":            "not a duration",
+	oneKey + "  limit: {operations: 0}":      "needs operations or bytes",
+	oneKey + "  users: []\n  users: [root]":  "already defined",
+	oneKey + oneKey[len("keys:\n"):]:         "described twice",
 }
 
 func TestManifestsAreReadStrictly(t *testing.T) {

@@ -321,7 +321,7 @@ func dueOf(r *vaultpb.IssuedReply) time.Time {
 // present is what the cluster knows of the certificate in the file; nil if there is none, or it is not the one that is asked for.
 func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.IssuedReply, error) {
 	file := h.prefix + ".crt"
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file, textfile.MaxPEM)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
@@ -402,7 +402,7 @@ func (h *holding) sharesAName(c *x509.Certificate) bool {
 
 // lacksKeyOf reports whether the key's file is gone or has another key, as after a renewal that made a new one and then failed.
 func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
-	text, err := os.ReadFile(h.prefix + ".key")
+	text, err := textfile.Read(h.prefix+".key", textfile.MaxPEM)
 	defer clear(text)
 	block, _ := textfile.One(text)
 	if block == nil {

@@ -1,12 +1,11 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -328,13 +328,13 @@ func readClass(e *Env, path string) (*vaultpb.Class, error) {
 		return nil, err
 	}
 	f := classFile{Controls: map[string]*string{}}
-	dec := yaml.NewDecoder(bytes.NewReader(data)) // JSON is YAML
-	dec.KnownFields(true)
-	if err := dec.Decode(&f); err != nil {
+	if err := yamlfile.Decode(data, &f, yamlfile.Options{Nullable: printedAsNull}); errors.Is(err, yamlfile.ErrDocuments) {
+		return nil, badArgument(fmt.Sprintf("--file %s holds more than one class", path), "")
+	} else if err != nil {
 		return nil, badArgument(fmt.Sprintf("--file %s: %v", path, err), classForm)
 	}
-	if err := dec.Decode(new(any)); !errors.Is(err, io.EOF) {
-		return nil, badArgument(fmt.Sprintf("--file %s holds more than one class", path), "")
+	if reflect.DeepEqual(f, classFile{Controls: map[string]*string{}}) {
+		return nil, badArgument(fmt.Sprintf("--file %s is empty", path), classForm)
 	}
 	c := &vaultpb.Class{Name: f.Name, Algorithms: f.Algorithms, Approvals: f.Approvals, DecryptWithoutQuorumFor: f.Named, Revision: f.Revision, Budget: &vaultpb.Budget{}}
 	flags := controls(c)
@@ -350,11 +350,41 @@ func readClass(e *Env, path string) (*vaultpb.Class, error) {
 		if value == nil {
 			continue
 		}
-		if err := control.Value.Set(*value); err != nil {
+		if err := setControl(control.Value, *value); err != nil {
 			return nil, badArgument(fmt.Sprintf("--file %s: %s: %v", path, name, err), classForm)
 		}
 	}
 	return c, nil
+}
+
+// printedAsNull reports whether class get prints null for a field that is not set: the budget and the durations.
+func printedAsNull(field string) bool {
+	control := controls(&vaultpb.Class{Budget: &vaultpb.Budget{}}).Lookup(strings.ReplaceAll(field, "_", "-"))
+	return slices.Contains([]string{"budget", "period", "lease_duration"}, field) || control != nil && control.Value.Type() == "duration"
+}
+
+// setControl reads numbers and truth values as apply does.
+func setControl(control pflag.Value, text string) error {
+	switch control.Type() {
+	case "uint64":
+		if err := yamlfile.WholeNumber(text); err != nil {
+			return err
+		}
+		if control.Set(strings.ReplaceAll(text, "_", "")) != nil {
+			return fmt.Errorf("%.40q is negative", text)
+		}
+		return nil
+	case "bool":
+		var on bool
+		if text != "" && (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).Decode(&on) == nil {
+			text = strconv.FormatBool(on)
+		}
+		if control.Set(text) != nil {
+			return fmt.Errorf("%.40q is neither true nor false", text)
+		}
+		return nil
+	}
+	return control.Set(text)
 }
 
 const classForm = "conclave class get standard -o yaml shows the form"

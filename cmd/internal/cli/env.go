@@ -32,6 +32,8 @@ import (
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
 // get it from Deps.Commands.
 type Env struct {
+	credentials []string // files that the command uses and --out must not replace
+
 	deps    Deps
 	flags   globals
 	started bool
@@ -65,7 +67,8 @@ func (e *Env) globalFlags(f *pflag.FlagSet) {
 	f.StringVar(&e.flags.tokenFile, "token-file", "", "`file` with an API token, which then says who you are (CONCLAVE_TOKEN_FILE)")
 	f.BoolVar(&e.flags.discover, "discover", false, "also use the addresses that the cluster lists")
 	f.DurationVar(&e.flags.timeout, "timeout", client.DefaultTimeout, "for the whole command; without it each call may take 30s, retries included")
-	f.Lookup("timeout").DefValue = "0s" // not shown: what it is without the flag is no time for the whole command
+	allowDays(f.Lookup("timeout"))
+	f.Lookup("timeout").DefValue = "0" // not shown: what it is without the flag is no time for the whole command
 	f.StringVar(&e.flags.requestID, "request-id", "", "`UUIDv7` of a write: repeats an earlier one instead of doing it again")
 	f.Uint64Var(&e.flags.minIndex, "min-index", 0, "answer from a state that has applied this `index`, as an earlier reply showed it")
 	f.StringVarP(&e.flags.output, "output", "o", formatTable, "table, wide (all columns, absolute times), json or yaml")

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conclave-vault/conclave/cmd/internal/duration"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -158,23 +160,28 @@ func (p period) Set(text string) error {
 // Type implements pflag.Value.
 func (period) Type() string { return "duration" }
 
-func parseSpan(text string) (time.Duration, error) {
-	for unit, length := range map[string]time.Duration{"d": day, "y": 365 * day} {
-		number, ok := strings.CutSuffix(text, unit)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(number, 10, 16)
-		if err != nil || time.Duration(n) > 200*365*day/length { // the limit is 100 years
-			return 0, fmt.Errorf("%q is not a duration like 90d, 1y or 12h", text)
-		}
-		return time.Duration(n) * length, nil
+func parseSpan(text string) (time.Duration, error) { return duration.Parse(text) }
+
+// days lets a plain duration flag take what every other duration takes: 1d, 1y.
+type days struct{ pflag.Value }
+
+// Set implements pflag.Value.
+func (d days) Set(text string) error {
+	if _, err := time.ParseDuration(text); err == nil { // commands judge negative values themselves
+		return d.Value.Set(text)
 	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a duration like 90d, 1y or 12h", text)
+	length, err := duration.Parse(text)
+	if err != nil {
+		return err
 	}
-	return d, nil
+	return d.Value.Set(length.String())
+}
+
+// allowDays wraps a flag that was made with DurationVar.
+func allowDays(f *pflag.Flag) {
+	if reflect.TypeOf(f.Value).String() == "*pflag.durationValue" {
+		f.Value = days{f.Value}
+	}
 }
 
 // single refuses a second value for a flag that takes one: --name a --name b would else revoke b alone, and say done.

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/foreign"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 func pkiTrust(e *Env) *cobra.Command {
@@ -128,7 +128,7 @@ func renamed(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthority) 
 }
 
 func readCertificates(path string) (pki.Trusted, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadPEM(path)
 	if err != nil {
 		return nil, badArgument(err.Error(), "")
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/oidc"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -113,7 +114,7 @@ func (f loginFlags) login(ctx context.Context, e *Env, provider string) error {
 func (f loginFlags) token(ctx context.Context, e *Env, c *client.Client, provider string, secret [32]byte) (string, error) {
 	if f.jwt != "" {
 		jwt, err := e.readInput(f.jwt, 32<<10, "")
-		return strings.TrimSpace(string(jwt)), err
+		return strings.TrimSpace(string(textfile.Unmarked(jwt))), err
 	}
 	p, err := c.GetProvider(ctx, &vaultpb.GetProviderRequest{Name: provider})
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 func logCheckpoint(e *Env) *cobra.Command {
@@ -246,7 +247,7 @@ func trust(e *Env, keysFile string) (t proof.Trust, err error) {
 	if err != nil {
 		return t, err
 	}
-	if t.Roots, err = pki.ParseTrusted(pem); err != nil {
+	if t.Roots, err = pki.ParseTrusted(textfile.CleanPEM(pem)); err != nil {
 		return t, badArgument(fmt.Sprintf("%s: %v", path, err), "")
 	}
 	return t, nil
@@ -257,7 +258,7 @@ func trustedKeys(e *Env, path string) (proof.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := proof.ParseKeys(data)
+	keys, err := proof.ParseKeys(textfile.Unmarked(data))
 	if err != nil {
 		return nil, badArgument(fmt.Sprintf("%s: %v", path, err), "")
 	}
@@ -297,7 +298,7 @@ func earlier(e *Env, path string) (string, error) {
 	if err == nil && len(data) == 0 { // as after --from FILE >FILE
 		return "", badArgument(path+" is empty, so there is no checkpoint to compare the log with", "an older copy of it")
 	}
-	return string(data), err
+	return strings.ReplaceAll(string(textfile.Unmarked(data)), "\r\n", "\n"), err
 }
 
 // checkpoint asks for a signed checkpoint, verifies it, and that it continues the earlier one in from ("": none).

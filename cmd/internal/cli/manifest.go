@@ -1,18 +1,18 @@
 package cli
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -42,23 +42,10 @@ type keySpec struct {
 }
 
 type limitSpec struct {
-	Operations specCount `json:"operations,omitzero" yaml:"operations"`
-	Bytes      specCount `json:"bytes,omitzero" yaml:"bytes"`
-	Per        specSpan  `json:"per,omitzero" yaml:"per"`
-	Exact      bool      `json:"exact,omitzero" yaml:"exact"`
-}
-
-// specCount is a whole number in decimal. YAML would read 100.000 as 100, and 010 as 8.
-type specCount uint64
-
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (c *specCount) UnmarshalYAML(n *yaml.Node) error {
-	digits := strings.ReplaceAll(n.Value, "_", "")
-	count, err := strconv.ParseUint(digits, 10, 64)
-	if *c = specCount(count); err != nil || strconv.FormatUint(count, 10) != digits {
-		return fmt.Errorf("line %d: %.40q is no whole number like 100000", n.Line, n.Value)
-	}
-	return nil
+	Operations uint64   `json:"operations,omitzero" yaml:"operations"`
+	Bytes      uint64   `json:"bytes,omitzero" yaml:"bytes"`
+	Per        specSpan `json:"per,omitzero" yaml:"per"`
+	Exact      bool     `json:"exact,omitzero" yaml:"exact"`
 }
 
 // specSpan is a duration as people write it: 90d.
@@ -89,7 +76,7 @@ func specOf(k *vaultpb.Key) keySpec {
 		s.Links = append(s.Links, l.GetKind()+"="+l.GetTarget())
 	}
 	if l := k.GetBudget().GetLimit(); l != nil {
-		s.Limit = &limitSpec{specCount(l.GetOperations()), specCount(l.GetBytes()), specSpan(l.GetPer().AsDuration()), l.GetExact()}
+		s.Limit = &limitSpec{l.GetOperations(), l.GetBytes(), specSpan(l.GetPer().AsDuration()), l.GetExact()}
 	}
 	return s
 }
@@ -143,28 +130,16 @@ func (m manifest) print(e *Env) error {
 	return e.writeExact(string(all))
 }
 
-const (
-	// maxManifest is enough for 100,000 keys. The parser holds some 30 times the file in memory.
-	maxManifest = 32 << 20
-	// maxMapping bounds the members of a mapping, because the parser compares each with all others.
-	maxMapping = 256
-)
+// maxManifest is enough for 100,000 keys.
+const maxManifest = 32 << 20
 
 // parseManifest is strict: a misspelt or empty field must not pass for one that was left out.
 func parseManifest(text []byte) (m manifest, err error) {
-	var tree yaml.Node
-	if err := yaml.Unmarshal(text, &tree); err != nil {
+	err = yamlfile.Decode(text, &m, yamlfile.Options{})
+	if err != nil && !errors.Is(err, yamlfile.ErrDocuments) {
 		return m, err
 	}
-	if err := checkTree(&tree); err != nil {
-		return m, err
-	}
-	documents := yaml.NewDecoder(bytes.NewReader(text))
-	documents.KnownFields(true)
-	if err := documents.Decode(&m); err != nil && !errors.Is(err, io.EOF) {
-		return m, err
-	}
-	if m.Keys == nil || !errors.Is(documents.Decode(new(yaml.Node)), io.EOF) {
+	if m.Keys == nil {
 		return m, errors.New("it must be one YAML document with a list named keys")
 	}
 	seen := map[string]bool{}
@@ -178,21 +153,6 @@ func parseManifest(text []byte) (m manifest, err error) {
 		seen[s.Name] = true
 	}
 	return m, nil
-}
-
-func checkTree(n *yaml.Node) error {
-	switch {
-	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null":
-		return fmt.Errorf(`line %d has no value: write [], {} or "" for none, or remove the line to keep what the key has`, n.Line)
-	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxMapping:
-		return fmt.Errorf("line %d: a mapping has at most %d members", n.Line, maxMapping)
-	}
-	for _, child := range n.Content {
-		if err := checkTree(child); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (s keySpec) validate() error {
@@ -212,7 +172,35 @@ func (s keySpec) validate() error {
 	case s.Limit != nil && s.Limit.Operations == 0 && s.Limit.Bytes == 0:
 		return errors.New("a limit needs operations or bytes; conclave key limit --none ends one")
 	}
-	return errors.Join(fsm.ValidKeyName(s.Name), validLabels(s.Labels), validLabels(map[string]string{fsm.UsersLabel: strings.Join(s.Users, ",")}))
+	if l := s.Limit; l != nil {
+		limit := fsm.UseLimit{Per: time.Duration(l.Per), Exact: l.Exact}
+		limit.Operations, limit.Bytes = l.Operations, l.Bytes
+		if err := limit.Validate(); err != nil {
+			return err
+		}
+	}
+	return fsm.ValidKeySettings(s.command())
+}
+
+// command is the key as the cluster would be asked to create it, so that the plan runs the cluster's own checks.
+func (s keySpec) command() fsm.CreateKey {
+	c := fsm.CreateKey{
+		Name: fsm.KeyName(s.Name), Algorithm: s.Algorithm, Issues: fsm.Issues(s.Issues),
+		RotateEvery: time.Duration(*cmp.Or(s.RotateEvery, new(specSpan))),
+		Metadata:    fsm.Metadata{Description: *cmp.Or(s.Description, new("")), Purpose: *cmp.Or(s.Purpose, new(""))},
+		Material:    fsm.Material{Exportable: *cmp.Or(s.Exportable, new(false))},
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
+		c.Labels = append(c.Labels, fsm.Label{Name: name, Value: s.Labels[name]})
+	}
+	if len(s.Users) > 0 {
+		c.Labels = append(c.Labels, fsm.Label{Name: fsm.UsersLabel, Value: strings.Join(s.Users, ",")})
+	}
+	for _, link := range s.Links {
+		name, target, _ := strings.Cut(link, "=")
+		c.Metadata.Links = append(c.Metadata.Links, fsm.Link{Kind: fsm.LinkKind(name), Target: target})
+	}
+	return c
 }
 
 func validLabels(labels map[string]string) error {

@@ -146,12 +146,13 @@ func (e *Env) frame(c *cobra.Command) {
 		return
 	}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
+		allowDays(f)
 		if _, list := f.Value.(pflag.SliceValue); !list && f.NoOptDefVal == "" && c.Root().PersistentFlags().Lookup(f.Name) != f {
 			f.Value = &single{Value: f.Value}
 		}
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		e.started, e.args = true, args
+		e.started, e.args, e.credentials = true, args, e.credentialFiles(cmd)
 		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}

@@ -6,6 +6,10 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -20,6 +24,23 @@ var secretMarks = []string{
 	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", soft.Magic,
 	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
 	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
+}
+
+// otherPrivate finds an age identity, and a JSON Web Key with a private or secret part.
+var otherPrivate = regexp.MustCompile(`(?s)AGE-SECRET-KEY-1|"kty"\s*:.*"[dk]"\s*:|"[dk]"\s*:.*"kty"\s*:`)
+
+// credentialFiles lists the files with which a command authenticates. Their content alone does not show what they are for.
+func (e *Env) credentialFiles(cmd *cobra.Command) []string {
+	files := []string{
+		e.setting(e.flags.caCert, "CONCLAVE_CACERT"), e.setting(e.flags.cert, "CONCLAVE_CERT"),
+		e.setting(e.flags.key, "CONCLAVE_KEY"), e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE"),
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") {
+			files = append(files, f.Value.String())
+		}
+	})
+	return files
 }
 
 // holdsSecret reports whether a file looks like one that nobody can make again. A raw secret, or a PIN, cannot be told from other bytes.
@@ -38,7 +59,7 @@ func holdsSecret(path string) bool {
 	defer clear(text)
 	head := text[:min(len(text), 64)]
 	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
-	return backup || isPrivateKey(start) || warrant.LooksLikeToken(string(head)) ||
+	return backup || isPrivateKey(start) || otherPrivate.Match(text) || warrant.LooksLikeToken(string(head)) ||
 		slices.ContainsFunc(secretMarks, func(mark string) bool { return bytes.Contains(head, []byte(mark)) })
 }
 

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
@@ -79,6 +80,9 @@ func (e *Env) stream(path string, write func(io.Writer) error) error {
 	}
 	if holdsSecret(path) {
 		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten", "another --out, or remove the file")
+	}
+	if slices.ContainsFunc(e.credentials, func(used string) bool { return oneFile(e, used, path) }) {
+		return badArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
 	}
 	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -74,7 +73,7 @@ func tokenCreate(e *Env) *cobra.Command {
 
 // clientKeyHash is the SHA-256 of the public key in a PEM file.
 func clientKeyHash(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadPEM(path)
 	if err != nil {
 		return nil, badArgument("--bind-to: "+err.Error(), "")
 	}

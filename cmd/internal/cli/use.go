@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // insteadMAC is what to do with an input that is too large.
@@ -130,6 +131,11 @@ func verifyCommand(e *Env) *cobra.Command {
 		case file != "":
 			if signature, err = e.readInput(file, maxMessage, ""); bytes.Contains(signature, []byte("\nalgorithm  ")) {
 				err = badArgument(file+" holds what sign prints for people, and not the signature itself", "conclave sign "+name+" --out FILE")
+			}
+			if what.key.Format.IsJWS() {
+				signature = textfile.Unmarked(signature)
+			} else {
+				signature = textfile.Signature(signature)
 			}
 		case !what.key.Format.IsJWS():
 			signature, err = decodeBase64("signature", text)

@@ -6,7 +6,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"regexp"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"gopkg.in/yaml.v3"
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 )
 
 //go:embed profiles/*.yaml
@@ -77,13 +76,10 @@ func parseProfile(text []byte) (*profile, error) {
 		return nil, fmt.Errorf("it is larger than %d KiB", maxProfileBytes>>10)
 	}
 	p := &profile{sha256: digest(text)}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(p); err != nil {
-		return nil, err
-	}
-	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+	if err := yamlfile.Decode(text, p, yamlfile.Options{}); errors.Is(err, yamlfile.ErrDocuments) {
 		return nil, errors.New("something follows the profile")
+	} else if err != nil {
+		return nil, err
 	}
 	switch ours := builtInText(p.Name); {
 	case !profileName.MatchString(p.Name) || blank(p.Title) || blank(p.Covers):

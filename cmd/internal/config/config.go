@@ -2,10 +2,8 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"os"
@@ -18,15 +16,18 @@ import (
 	"syscall"
 	"time"
 
-	"gopkg.in/yaml.v3"
-
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Config of a node.
 type Config struct {
+	// Warnings name the lines that may not mean what they seem to. They are no errors, because releases started with such files.
+	Warnings []string `yaml:"-"`
+
 	// Node is the node's name in the cluster, for ever.
 	Node string `yaml:"node"`
 	// Datacenter tags the node; default "dc1".
@@ -235,7 +236,7 @@ const maxFile = 1 << 20
 
 // Load reads and checks a file. Relative paths in it are relative to its folder.
 func Load(path string) (Config, error) {
-	b, err := readFile(path)
+	b, err := textfile.Read(path, maxFile)
 	if err != nil {
 		return Config{}, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
@@ -280,33 +281,15 @@ func checkOwner(dir string, uid uint32) error {
 	return fmt.Errorf("%s belongs to the user %s, who could not read what root writes there; give the command as that user: runuser -u %s -- conclave …", dir, name, name)
 }
 
-// readFile refuses a file over the limit: what would be cut off may be a setting.
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("%s is too large: at most %d bytes are read", path, maxFile)
-	}
-	return b, err
-}
-
 // Parse is strict: an unknown field is an error that names its line.
 func Parse(b []byte) (Config, error) {
 	c := Config{Datacenter: "dc1", Seal: "peers", Network: "lan", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
 	if err := checkPINShape(b); err != nil {
 		return Config{}, err
 	}
-	d := yaml.NewDecoder(bytes.NewReader(b))
-	d.KnownFields(true)
-	if err := d.Decode(&c); err != nil && !errors.Is(err, io.EOF) {
+	warn := func(warning string) { c.Warnings = append(c.Warnings, warning) }
+	if err := yamlfile.Decode(b, &c, yamlfile.Options{Warn: warn}); err != nil {
 		return Config{}, err
-	}
-	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return Config{}, errors.New("the file has more than one document")
 	}
 	if c.Backup.Directory != "" && c.Backup.Keep == 0 {
 		c.Backup.Keep = defaultKeep

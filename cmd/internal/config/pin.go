@@ -10,6 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -60,13 +61,10 @@ func prompt() ([]byte, error) {
 // checkPINShape refuses, without repeating it, what stands under hsm.pin and is not one of its sources: whoever writes the PIN itself
 // there would otherwise find it in the decoder's error and so in the service's log. What is no YAML at all is left to the decoder.
 func checkPINShape(b []byte) error {
-	var doc yaml.Node
-	if yaml.Unmarshal(b, &doc) != nil || len(doc.Content) == 0 {
-		return nil
-	}
-	_, section := entry(doc.Content[0], "hsm")
+	top, _ := yamlfile.Parse(b) // nil if it is no YAML
+	_, section := entry(top, "hsm")
 	_, pin := entry(section, "pin")
-	if pin == nil || pin.Tag == "!!null" {
+	if pin == nil || pin.ShortTag() == "!!null" {
 		return nil
 	}
 	if line := wrongSource(pin); line != 0 {

@@ -8,12 +8,14 @@ import (
 	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Problems loads a file like Load and lists every complaint by itself, with its line where the file has one for it. Without
 // problems it returns the configuration.
 func Problems(path string) ([]string, Config) {
-	text, err := readFile(path)
+	text, err := textfile.Read(path, maxFile)
 	if err != nil {
 		return []string{err.Error()}, Config{}
 	}

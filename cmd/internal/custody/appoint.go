@@ -303,7 +303,7 @@ func holdAppointment(ctx context.Context, env Env, f *appointFlags) error {
 	if f.request == "" || len(f.files) == 0 {
 		return badUsage("--request and --identity are needed")
 	}
-	text, err := os.ReadFile(f.request)
+	text, err := textfile.Read(f.request, textfile.MaxPEM)
 	if err != nil {
 		return badUsage("reading the request: %v", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-vault/conclave/cmd/internal/duration"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
@@ -274,7 +275,7 @@ The first custodian opens the ceremony, and the others run the same command to s
 	listflag.Var(cmd.Flags(), &change.LeaveOut, "leave-out", "`nodes` to leave out of the roster although they are members")
 	cmd.Flags().Func("restart-within", "for how long after it was last heard a node gets its restart key back: a `time` from 1m to 168h, or never", func(text string) (err error) {
 		if change.Restart = fsm.NoRestart; text != "never" {
-			if change.Restart, err = time.ParseDuration(text); err != nil || change.Restart < fsm.MinRestart || change.Restart > fsm.MaxRestart {
+			if change.Restart, err = duration.Parse(text); err != nil || change.Restart < fsm.MinRestart || change.Restart > fsm.MaxRestart {
 				return errors.New("it is a time from 1m to 168h, or never")
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -261,8 +262,10 @@ func readCard(path string) (fsm.Custodian, error) {
 		return fsm.Custodian{}, fmt.Errorf("reading a public card: %w", err)
 	}
 	defer clear(content) // it may be an identity, given by mistake
-	c, err := ceremony.ParsePublic(content)
-	if err != nil && ceremony.IsIdentity(content) {
+	text := textfile.Unmarked(content)
+	defer clear(text)
+	c, err := ceremony.ParsePublic(text)
+	if err != nil && ceremony.IsIdentity(text) {
 		return fsm.Custodian{}, badUsage("%s is a custodian's secret identity, and not the card, which ends in .card or .pub. If somebody sent it to you, it is not secret any more: they make another identity", path)
 	}
 	if err != nil {

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -144,7 +144,7 @@ func (c *checkup) clientCredentials() []Result {
 func (c *checkup) clientAuthority() Result {
 	const name = "client CA"
 	advice := "export CONCLAVE_CACERT with the ca.crt of conclave init or conclave pki issue"
-	text, err := os.ReadFile(c.caller.CA)
+	text, err := textfile.ReadPEM(c.caller.CA)
 	if err != nil {
 		return fail(name, err.Error(), advice)
 	}
@@ -166,7 +166,7 @@ func (c *checkup) clientAuthority() Result {
 func (c *checkup) clientCertificate() Result {
 	const name = "client certificate"
 	advice := "an administrator issues another: conclave pki issue --role ROLE --name HOLDER --out DIR"
-	text, err := os.ReadFile(c.caller.Cert)
+	text, err := textfile.ReadPEM(c.caller.Cert)
 	if err != nil {
 		return fail(name, err.Error(), advice)
 	}
@@ -200,7 +200,7 @@ func (c *checkup) clientKey() Result {
 		return fail(name, err.Error()+"; whoever reads it is this caller",
 			"chmod 600 "+path+", and revoke the certificate if somebody may have read it")
 	}
-	if _, err := tls.LoadX509KeyPair(c.caller.Cert, path); err != nil {
+	if _, err := textfile.ReadKeyPair(c.caller.Cert, path); err != nil {
 		return fail(name, fmt.Sprintf("%s is not the key of %s: %v", path, c.caller.Cert, err), "name the two files that were written together")
 	}
 	return good(name, "%s, the certificate's", path)

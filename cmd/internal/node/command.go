@@ -42,6 +42,9 @@ func ServerCommand(version string) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := config.LoadOwn(file)
+			for _, warning := range cfg.Warnings {
+				cmd.PrintErrf("warning: %s: %s\n", file, warning)
+			}
 			if err != nil {
 				return err
 			}
@@ -135,6 +138,9 @@ func InitCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := config.LoadOwn(file)
+			for _, warning := range cfg.Warnings {
+				cmd.PrintErrf("warning: %s: %s\n", file, warning)
+			}
 			if err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/transport/traces"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // maxWorn bounds the keys that a scrape counts one by one.
@@ -151,7 +151,7 @@ func (n *node) openTraces(ctx context.Context) (err error) {
 	}
 	cfg := traces.Config{Endpoint: want.Endpoint, Sample: want.Sample, Node: n.cfg.Node, Version: n.version, Logger: n.log}
 	if want.CAFile != "" {
-		text, err := os.ReadFile(want.CAFile)
+		text, err := textfile.ReadPEM(want.CAFile)
 		if err != nil {
 			return fmt.Errorf("traces.ca_file: %w", err)
 		}

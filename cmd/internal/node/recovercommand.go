@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -164,7 +164,7 @@ func handOver(r epoch.Request, out, command string, w io.Writer) error {
 func readAnswers(paths []string) ([]epoch.Answer, error) {
 	var all []epoch.Answer
 	for _, path := range paths {
-		text, err := os.ReadFile(path)
+		text, err := textfile.Read(path, epoch.MaxFile)
 		if err != nil {
 			return nil, err
 		}

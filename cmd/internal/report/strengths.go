@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 //go:embed strengths.json
@@ -125,12 +125,7 @@ func LoadStrengths(file string) (*Strengths, error) {
 }
 
 func readStrengths(file string) (*Strengths, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxStrengthsBytes+1))
+	text, err := textfile.Read(file, maxStrengthsBytes)
 	if err != nil {
 		return nil, err
 	}

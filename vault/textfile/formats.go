@@ -1,0 +1,144 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// CleanPEM returns a copy of a file in the form that the standard library reads. Certificates and private keys in DER become PEM.
+// Anything else is only converted to UTF-8.
+func CleanPEM(file []byte) []byte {
+	blocks, _ := PEM(file) // the caller's parser reports a damaged file
+	defer wipe(blocks)
+	if all, err := x509.ParseCertificates(file); err == nil {
+		for _, c := range all {
+			blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
+		}
+	} else if label := privateLabel(file); label != "" {
+		return pem.EncodeToMemory(&pem.Block{Type: label, Bytes: file})
+	}
+	if len(blocks) == 0 {
+		return Unmarked(file)
+	}
+	text := make([]byte, 0, 2*len(file))
+	for _, block := range blocks {
+		one := pem.EncodeToMemory(block)
+		text = append(text, one...)
+		clear(one)
+	}
+	return text
+}
+
+// privateLabel returns the PEM label of a private key in DER, or "" for other data.
+func privateLabel(der []byte) string {
+	if _, err := x509.ParsePKCS8PrivateKey(der); err == nil {
+		return "PRIVATE KEY"
+	}
+	if _, err := x509.ParseECPrivateKey(der); err == nil {
+		return "EC PRIVATE KEY"
+	}
+	if _, err := x509.ParsePKCS1PrivateKey(der); err == nil {
+		return "RSA PRIVATE KEY"
+	}
+	return ""
+}
+
+// formats are matched in order against the start of a file in hexadecimal (der), or against its text.
+var formats = []struct {
+	der     bool
+	pattern *regexp.Regexp
+	name    string
+}{
+	{true, regexp.MustCompile(`^30(80|82....|83......)02010330`), "a PKCS #12 bundle; convert it with: openssl pkcs12 -in FILE -noenc"},
+	{true, regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`), "PKCS #7; convert it with: openssl pkcs7 -inform der -in FILE -print_certs"},
+	{true, regexp.MustCompile(`^30.{6,12}06092a864886f70d01050d`), "an encrypted private key; decrypt it with: openssl pkey -inform der -in FILE"},
+	{true, regexp.MustCompile(`^(feedfeed|cececece)`), "a Java keystore; convert it with keytool -importkeystore, then openssl pkcs12"},
+	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key; decrypt it with: openssl pkey -in FILE"},
+	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key; convert a copy with: ssh-keygen -p -m PKCS8 -f COPY"},
+	{false, regexp.MustCompile(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
+	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA|BEGIN SSH2 PUBLIC`), "an OpenSSH public key"},
+	{false, regexp.MustCompile(`"kty"\s*:`), "a JSON Web Key; convert it to PEM, for example with: step crypto key format"},
+	{false, regexp.MustCompile(`BEGIN (RSA |EC )?PRIVATE KEY`), "a private key"},
+	{false, regexp.MustCompile(`BEGIN (RSA )?PUBLIC KEY`), "a public key"},
+	{false, regexp.MustCompile(`BEGIN (NEW )?CERTIFICATE REQUEST`), "a certificate request"},
+	{false, regexp.MustCompile(`BEGIN CERTIFICATE-`), "a certificate"},
+}
+
+// Format names what a file holds, with the conversion to PEM if there is one. It returns "" for an unknown format, and never quotes the file.
+func Format(file []byte) string {
+	head, text := hex.AppendEncode(nil, file[:min(len(file), 32)]), Unmarked(file)
+	defer clear(head)
+	defer clear(text)
+	for _, f := range formats {
+		if f.der && f.pattern.Match(head) || !f.der && f.pattern.Match(text) {
+			return f.name
+		}
+	}
+	return ""
+}
+
+// missing is the error for a file that lacks what is needed.
+func missing(what string, file []byte, otherwise string) error {
+	if format := Format(file); format != "" {
+		return fmt.Errorf("there is no %s: the file holds %s", what, format)
+	}
+	return errors.New("there is no " + what + otherwise)
+}
+
+// Pool returns the authorities in a file, PEM or DER. Like crypto/x509, it skips unreadable certificates if others remain.
+func Pool(file []byte) (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	if pool.AppendCertsFromPEM(CleanPEM(file)) {
+		return pool, nil
+	}
+	if _, err := Certificates(file); err != nil {
+		return nil, err
+	}
+	return nil, missing("PEM certificate", file, "")
+}
+
+// KeyPair is tls.X509KeyPair for files as users save them, PEM or DER. Its errors name the format of a wrong file.
+func KeyPair(certFile, keyFile []byte) (tls.Certificate, error) {
+	cert, key := CleanPEM(certFile), CleanPEM(keyFile)
+	defer clear(cert) // one file may hold both
+	defer clear(key)
+	pair, err := tls.X509KeyPair(cert, key)
+	if err == nil {
+		return pair, nil
+	}
+	if _, err := Certificates(cert); err != nil {
+		return pair, err
+	}
+	blocks, damage := PEM(key)
+	defer wipe(blocks)
+	switch {
+	case damage != nil:
+		return pair, fmt.Errorf("the private key: %w", damage)
+	case !slices.ContainsFunc(blocks, func(b *pem.Block) bool { return privateLabel(b.Bytes) != "" }):
+		return pair, missing("usable private key", key, "; RSA, ECDSA and Ed25519 keys are read, in PEM or DER")
+	}
+	return pair, err
+}
+
+// minSignature is below the length of every supported signature. Binary data this long is never valid hexadecimal or base64 by chance.
+const minSignature = 48
+
+// Signature decodes a binary signature that was saved in hexadecimal or base64. It returns any other file unchanged.
+func Signature(file []byte) []byte {
+	text := string(bytes.Join(bytes.Fields(Unmarked(file)), nil))
+	for _, decode := range []func(string) ([]byte, error){hex.DecodeString, base64.RawStdEncoding.DecodeString, base64.RawURLEncoding.DecodeString} {
+		if raw, err := decode(strings.TrimRight(text, "=")); err == nil && len(raw) >= minSignature {
+			return raw
+		}
+	}
+	return file
+}

@@ -1,0 +1,58 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"os"
+)
+
+// MaxPEM is the size limit of a credential or a bundle of certificates. The bundle of all public authorities is about 250 KiB.
+const MaxPEM = 4 << 20
+
+// Read returns the bytes of a file or pipe. It refuses more than limit bytes without reading the rest.
+func Read(path string, limit int) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var file bytes.Buffer
+	if info, err := f.Stat(); err == nil { // a buffer that grows would leave copies of a secret behind
+		file.Grow(int(min(info.Size(), int64(limit))) + 1 + bytes.MinRead)
+	}
+	if _, err = file.ReadFrom(io.LimitReader(f, int64(limit)+1)); err == nil && file.Len() > limit {
+		err = fmt.Errorf("%s is too large: at most %d bytes are read", path, limit)
+	}
+	if err != nil {
+		clear(file.Bytes())
+		return nil, err
+	}
+	return file.Bytes(), nil
+}
+
+// ReadKeyPair reads a certificate and its private key, as KeyPair does.
+func ReadKeyPair(certPath, keyPath string) (tls.Certificate, error) {
+	cert, err := Read(certPath, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	defer clear(cert)
+	key, err := Read(keyPath, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	defer clear(key)
+	return KeyPair(cert, key)
+}
+
+// ReadPEM reads a file of certificates or keys of at most MaxPEM bytes, and returns it as CleanPEM does.
+func ReadPEM(path string) ([]byte, error) {
+	file, err := Read(path, MaxPEM)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(file)
+	return CleanPEM(file), nil
+}
