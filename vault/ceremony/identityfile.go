@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -116,7 +117,8 @@ func LoadIdentity(path string, passphrase func() ([]byte, error)) (*Identity, er
 		return nil, err
 	}
 	defer clear(content)
-	content = bytes.TrimPrefix(content, []byte("\ufeff")) // of an editor, which changes no letter
+	content = textfile.Unmarked(content)
+	defer clear(content)
 	content = bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
 	defer clear(content)
 	if bytes.HasPrefix(content, []byte(armor.Header)) {

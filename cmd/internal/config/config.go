@@ -25,9 +25,6 @@ import (
 
 // Config of a node.
 type Config struct {
-	// Warnings name the lines that may not mean what they seem to. They are no errors, because releases started with such files.
-	Warnings []string `yaml:"-"`
-
 	// Node is the node's name in the cluster, for ever.
 	Node string `yaml:"node"`
 	// Datacenter tags the node; default "dc1".
@@ -287,8 +284,7 @@ func Parse(b []byte) (Config, error) {
 	if err := checkPINShape(b); err != nil {
 		return Config{}, err
 	}
-	warn := func(warning string) { c.Warnings = append(c.Warnings, warning) }
-	if err := yamlfile.Decode(b, &c, yamlfile.Options{Warn: warn}); err != nil {
+	if err := yamlfile.Decode(b, &c, yamlfile.Options{Warn: func(string) {}}); err != nil { // see Warnings
 		return Config{}, err
 	}
 	if c.Backup.Directory != "" && c.Backup.Keep == 0 {

@@ -69,7 +69,9 @@ func isIdentity(path string) bool {
 	defer f.Close()
 	beginning, err := io.ReadAll(io.LimitReader(f, cardBytes))
 	defer clear(beginning)
-	return err != nil || ceremony.IsIdentity(beginning)
+	text := textfile.Unmarked(beginning)
+	defer clear(text)
+	return err != nil || ceremony.IsIdentity(text)
 }
 
 // IdentityFlag is the flag by which a command takes a custodian's identity, with those for its passphrase.

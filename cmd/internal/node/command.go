@@ -42,7 +42,7 @@ func ServerCommand(version string) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := config.LoadOwn(file)
-			for _, warning := range cfg.Warnings {
+			for _, warning := range config.Warnings(file) {
 				cmd.PrintErrf("warning: %s: %s\n", file, warning)
 			}
 			if err != nil {
@@ -138,7 +138,7 @@ func InitCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := config.LoadOwn(file)
-			for _, warning := range cfg.Warnings {
+			for _, warning := range config.Warnings(file) {
 				cmd.PrintErrf("warning: %s: %s\n", file, warning)
 			}
 			if err != nil {

@@ -138,7 +138,7 @@ func parseStrengths(text []byte) (*Strengths, error) {
 		return nil, errors.New("it is larger than 1 MiB")
 	}
 	t := &Strengths{SHA256: fmt.Sprintf("%x", sha256.Sum256(text))}
-	d := json.NewDecoder(bytes.NewReader(text))
+	d := json.NewDecoder(bytes.NewReader(textfile.Unmarked(text)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(t); err != nil {
 		return nil, err
