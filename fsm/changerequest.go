@@ -184,7 +184,7 @@ func (x *execution) basis(needs []Approval) [32]byte {
 			v := &k.Versions[i]
 			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
 		}
-		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !l.Chooses(on.Key) }))
+		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !x.state.cluster.locks(l.Selector, on.Key) }))
 	}
 	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {
 		all = append(all, c.basis(x.state))

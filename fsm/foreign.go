@@ -105,6 +105,9 @@ func (f Foreign) Denial(a *ForeignAuthority, serial, identity string) (d Denial,
 	if d, denied = a.Denies(serial, identity); denied {
 		return d, a.Name, true
 	}
+	if d, denied = f.denies(a, identity); denied {
+		return d, a.Name, true
+	}
 	for _, other := range f.siblings(a) {
 		if d, denied = other.Denies(serial, ""); denied {
 			return d, other.Name, true
@@ -360,7 +363,7 @@ func (c DenyForeign) apply(x *execution) error {
 	}
 	names := []string{c.Identity}
 	if a.Provider != nil && c.Serial == "" {
-		names = x.state.Foreign().meant(&a, c.Identity)
+		names = x.state.Foreign().meant(&a, c.Identity, x.state.cluster.sameForeign)
 	}
 	at := func(name string) int {
 		return slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Serial == c.Serial && d.Identity == name })
@@ -390,7 +393,7 @@ func (c DenyForeign) apply(x *execution) error {
 		a.Denied = append(slices.Clip(a.Denied), Denial{Serial: c.Serial, Identity: name, Reason: c.Reason, Index: x.index, At: x.state.now})
 		if told("accepted", "denied", name); name != "" {
 			x.endSessions(a.Name, name, "its holder was denied")
-			endRequestsOf(x, func(who string) bool { return who == a.Name+"/"+name }, "the requester was denied")
+			endRequestsOf(x, func(who string) bool { return x.state.cluster.sameForeign(who, a.Name+"/"+name) }, "the requester was denied")
 		}
 	}
 	x.state.foreign.Set(a.Name, &a)

@@ -307,6 +307,9 @@ type accessIndex struct {
 	grants map[Who]map[Scope][]*Grant
 	scopes map[Scope][]*Grant
 	groups map[Who][]Who
+
+	denies    map[Who]map[Scope][]*Grant
+	spellings map[string][]Who // foreign names that a deny reaches, by their lower case
 }
 
 // index is for published states: commands read the tables themselves.
@@ -321,6 +324,7 @@ func (a Access) index() *accessIndex {
 			i.grants[g.Who][g.Scope] = append(i.grants[g.Who][g.Scope], g)
 			i.scopes[g.Scope] = append(i.scopes[g.Scope], g)
 		}
+		i.indexDenies(a)
 		for _, group := range a.Groups() {
 			for _, m := range group.Members {
 				i.groups[m.Who] = append(i.groups[m.Who], groupWho(group.Name))

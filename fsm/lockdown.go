@@ -33,6 +33,42 @@ func (s Selector) Chooses(k *Key) bool {
 	return !k.Name.Own() && (s.Class != "" && k.Class == s.Class || s.Owner != "" && WhoOf(k.Owner) == s.Owner || slices.Contains(k.Labels, s.Label) || s.Label.Name == UsersLabel && k.MayUse(s.Label.Value))
 }
 
+// choosesAlike also takes owners that were stored without a role, and foreign names in another case.
+func (s Selector) choosesAlike(k *Key) bool {
+	owned := s.Owner != "" && ShortName(string(s.Owner)).Alike(ShortName(string(k.Owner)))
+	return s.Chooses(k) || !k.Name.Own() && (owned || s.Label.Name == UsersLabel && k.NamesAlike(Who(s.Label.Value)))
+}
+
+// locks reports whether a lockdown takes a key, by the rule of the cluster's feature level.
+func (c *Cluster) locks(s Selector, k *Key) bool {
+	if c.matchesAlike() {
+		return s.choosesAlike(k)
+	}
+	return s.Chooses(k)
+}
+
+// MissedBy lists the usable keys that a lockdown would reach at feature level 2 and does not reach here, by the selector that does.
+func (s *State) MissedBy(sel Selector) map[string][]string {
+	if sel = s.normalSelector(sel); s.cluster.matchesAlike() || sel.Class != "" {
+		return nil
+	}
+	missed := map[string][]string{}
+	s.keys.Scan(func(name KeyName, k *Key) bool {
+		if sel.Chooses(k) || !sel.choosesAlike(k) || k.Destroyed() || s.cluster.Lockdown(k) != nil {
+			return true
+		}
+		exact := Selector{Owner: WhoOf(k.Owner)}
+		for _, user := range k.Users() {
+			if Who(sel.Label.Value).Alike(Who(user)) {
+				exact = Selector{Label: Label{Name: UsersLabel, Value: user}}
+			}
+		}
+		missed[exact.String()] = append(missed[exact.String()], string(name))
+		return true
+	})
+	return missed
+}
+
 func (s Selector) concerns(_ *State, r *Resource) {
 	if r.Scopes = []Scope{Everything}; s == (Selector{Class: s.Class}) {
 		r.Scopes[0] = ScopeOfClass(s.Class)
@@ -51,14 +87,14 @@ type Lockdown struct {
 
 // Lockdown finds one that a key is under; nil if there is none.
 func (c *Cluster) Lockdown(k *Key) *Lockdown {
-	if i := slices.IndexFunc(c.Lockdowns, func(l Lockdown) bool { return l.Chooses(k) }); i >= 0 {
+	if i := slices.IndexFunc(c.Lockdowns, func(l Lockdown) bool { return c.locks(l.Selector, k) }); i >= 0 {
 		return &c.Lockdowns[i]
 	}
 	return nil
 }
 
 func (c *Cluster) leavesLockdown(was, is *Key) bool {
-	return slices.ContainsFunc(c.Lockdowns, func(l Lockdown) bool { return l.Chooses(was) && !l.Chooses(is) })
+	return slices.ContainsFunc(c.Lockdowns, func(l Lockdown) bool { return c.locks(l.Selector, was) && !c.locks(l.Selector, is) })
 }
 
 // permit is what a lockdown leaves of a use: what the class allows for a suspended key.
@@ -84,7 +120,7 @@ type StartLockdown struct {
 // missed are the subjects that a restore holds, because the lockdown chose them and does not here.
 func (c StartLockdown) missed(s *State) (all []string) {
 	for _, name := range c.Keys {
-		if k := s.KeyRecord(KeyName(name)); k != nil && !k.Destroyed() && !c.Chooses(k) {
+		if k := s.KeyRecord(KeyName(name)); k != nil && !k.Destroyed() && !s.cluster.locks(c.Selector, k) {
 			all = append(all, keySubject(k.Name))
 		}
 	}
@@ -104,7 +140,9 @@ func (c UpdateKey) locksDown(s *State) bool {
 	if c.Owner != nil {
 		next.Owner = Actor(*c.Owner)
 	}
-	return slices.ContainsFunc(s.cluster.Lockdowns, func(l Lockdown) bool { return l.Class == "" && l.Chooses(&next) && !l.Chooses(k) })
+	return slices.ContainsFunc(s.cluster.Lockdowns, func(l Lockdown) bool {
+		return l.Class == "" && s.cluster.locks(l.Selector, &next) && !s.cluster.locks(l.Selector, k)
+	})
 }
 
 func (c StartLockdown) apply(x *execution) error {
@@ -122,7 +160,7 @@ func (c StartLockdown) apply(x *execution) error {
 	}
 	keys, room, logged := 0, maxRestriction*3/4, StartLockdown{Selector: c.Selector, Reason: c.Reason}
 	x.state.keys.Scan(func(name KeyName, k *Key) bool {
-		if c.Chooses(k) {
+		if x.state.cluster.locks(c.Selector, k) {
 			if keys, room = keys+1, room-len(name)-2; room > 0 {
 				logged.Keys = append(logged.Keys, string(name))
 			}

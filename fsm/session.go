@@ -118,9 +118,9 @@ func (c OpenSession) apply(x *execution) error {
 		return refuse(CodeDenied, "provider %s signs with a key that is recorded as compromised here: it needs a new one", a.Name)
 	}
 	who, known := c.person(x.state)
-	d, denied := a.Denies("", strings.TrimPrefix(who.ID.Name(), a.Name+"/"))
+	d, denied := x.state.Foreign().denies(a, strings.TrimPrefix(who.ID.Name(), a.Name+"/"))
 	if !denied && x.state.Access().Identity(c.actor(x.state)) == nil { // he has a new name, which is nobody else's
-		d, denied = a.Denies("", c.Name)
+		d, denied = x.state.Foreign().denies(a, c.Name)
 	}
 	if denied {
 		return refuse(CodeDenied, "%s was denied at index %d; ask an administrator", WhoOf(who.ID), d.Index)
@@ -179,7 +179,9 @@ func (c OpenSession) stray(s *State) *Grant {
 	if s.Access().Identity(c.actor(s)) != nil {
 		return nil
 	}
-	return append(s.Access().naming(func(g *Grant) bool { return g.Deny && g.Who.includes(s, name, Credential{}) }), nil)[0]
+	return append(s.Access().naming(func(g *Grant) bool {
+		return g.Deny && (g.Who.includes(s, name, Credential{}) || s.cluster.matchesAlike() && g.Who.Alike(name))
+	}), nil)[0]
 }
 
 // actor is the identity that has the name, if no other person had it before.
@@ -202,7 +204,7 @@ func (f Foreign) Resolve(w Who) (Who, error) {
 		return w, nil
 	}
 	var all []Who
-	names := f.meant(a, string(w))
+	names := f.meant(a, string(w), func(a, b string) bool { return a == b })
 	for _, name := range names {
 		if one := Who(a.Name + "/" + name); f.state.Access().Identity(one.Actor(f.state.cluster.ID)) != nil {
 			all = append(all, one)
@@ -215,12 +217,12 @@ func (f Foreign) Resolve(w Who) (Who, error) {
 }
 
 // meant lists whom a name means to a provider's administrator: the identity that has it, and those whom the provider called so at their last login.
-func (f Foreign) meant(a *ForeignAuthority, name string) []string {
+func (f Foreign) meant(a *ForeignAuthority, name string, same func(a, b string) bool) []string {
 	prefix := a.Name + "/"
 	name, first := strings.CutSuffix(a.spelled(strings.TrimPrefix(name, prefix)), "~1")
 	all := []string{name}
 	for _, known := range f.state.identities.Values() {
-		if other, its := strings.CutPrefix(known.ID.Name(), prefix); its && !first && known.Called == name && other != name {
+		if other, its := strings.CutPrefix(known.ID.Name(), prefix); its && !first && same(known.Called, name) && !same(other, name) {
 			all = append(all, other)
 		}
 	}
@@ -292,7 +294,7 @@ func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
 func (x *execution) endSessions(provider, identity, why string) {
 	for _, t := range x.state.certificates.Values() {
 		name, of := strings.CutPrefix(t.Name, provider+"/")
-		if !of || t.Role != RoleForeign || t.Token == nil || t.Session().ShutOut || identity != "" && name != identity {
+		if !of || t.Role != RoleForeign || t.Token == nil || t.Session().ShutOut || identity != "" && !x.state.cluster.sameForeign(name, identity) {
 			continue
 		}
 		session, token := *t, *t.Token

@@ -100,7 +100,7 @@ func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 
 func selectorFromPB(r *vaultpb.LockdownRequest) fsm.Selector {
 	name, value, _ := strings.Cut(r.GetLabel(), "=")
-	return fsm.Selector{Class: r.GetClass(), Label: fsm.Label{Name: name, Value: value}, Owner: fsm.Who(strings.TrimPrefix(strings.TrimPrefix(r.GetOwner(), "user/"), "foreign/"))}
+	return fsm.Selector{Class: r.GetClass(), Label: fsm.Label{Name: name, Value: value}, Owner: fsm.Who(r.GetOwner())}
 }
 
 // StartLockdown implements vaultpb.ApprovalsServer.
@@ -108,7 +108,11 @@ func (s approvalsServer) StartLockdown(ctx context.Context, r *vaultpb.LockdownR
 	if r.GetLabel() != "" && !strings.Contains(r.GetLabel(), "=") { // in a list that means any value
 		return nil, kind.New(kind.InvalidArgument, "a lockdown names a label as name=value: start one for each value", nil)
 	}
-	return s.order(ctx, r, fsm.StartLockdown{Selector: selectorFromPB(r), Reason: r.GetReason()})
+	return as(ctx, func(c policy.Principal) (*vaultpb.OrderReply, error) {
+		start := fsm.StartLockdown{Selector: selectorFromPB(r), Reason: r.GetReason()}
+		done, err := s.vault.Control.StartLockdown(ctx, c, fsm.RequestID(r.GetRequestId()), start)
+		return &vaultpb.OrderReply{Index: done.Index}, err
+	})
 }
 
 // LiftLockdown implements vaultpb.ApprovalsServer.

@@ -106,7 +106,7 @@ func (s loginsServer) ResetFactor(ctx context.Context, r *vaultpb.ResetFactorReq
 	who := fsm.WhoOf(visitorOf(ctx).who.ID)
 	if r.GetWho() != "" {
 		var err error
-		if who, err = fsm.ParseWho(r.GetWho()); err != nil {
+		if who, err = s.vault.Control.State().ReadWho(r.GetWho()); err != nil {
 			return nil, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
 	}

@@ -155,7 +155,7 @@ type imported struct {
 // Import makes the key n of material wrapped to an import key, which any node may be given: the one that holds it unwraps and checks. The
 // import key is spent by that, whatever comes of it; the same request id repeats the first outcome.
 func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, importKey string, wrapped []byte) (fsm.Key, uint64, error) {
-	n.Labels = sorted(n.Labels)
+	n.Labels = sorted(ks.plane.State().NormalLabels(n.Labels))
 	if err := ks.mayCreate(ctx, c, importAction, n); err != nil {
 		return fsm.Key{}, 0, err
 	}

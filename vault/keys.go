@@ -78,7 +78,7 @@ func newKeyID() fsm.KeyID {
 
 // Create generates a key in this node's HSM, wrapped under the master, and returns it once it is committed.
 func (ks *Keys) Create(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey) (fsm.Key, uint64, error) {
-	n.Labels = sorted(n.Labels)
+	n.Labels = sorted(ks.plane.State().NormalLabels(n.Labels))
 	if err := ks.mayCreate(ctx, c, fsm.ActionOf(fsm.CreateKey{}), n); err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -212,10 +212,6 @@ func (ks *Keys) Twins(c policy.Principal, k fsm.Key) (names []string) {
 
 // Update changes labels, words, links and planned dates of a key. Taking users away is a restriction; it says who of them may use the key all the same.
 func (ks *Keys) Update(ctx context.Context, c policy.Principal, id fsm.RequestID, u fsm.UpdateKey) (k fsm.Key, still []Admitted, index uint64, err error) {
-	if u.Owner != nil && !strings.HasPrefix(string(*u.Owner), "spiffe://") { // a short form: user/bob
-		owner := fsm.Actor("spiffe://" + c.ID.Cluster() + "/" + string(*u.Owner))
-		u.Owner = &owner
-	}
 	var before *fsm.Key
 	changesUsers := slices.Contains(u.RemoveLabels, fsm.UsersLabel) || slices.ContainsFunc(u.SetLabels, func(l fsm.Label) bool { return l.Name == fsm.UsersLabel })
 	if changesUsers {
@@ -364,7 +360,7 @@ func among(list []string, value string) bool { return len(list) == 0 || slices.C
 func labelled(k fsm.Key, want string) bool {
 	name, value, valued := strings.Cut(want, "=")
 	if valued && name == fsm.UsersLabel {
-		return !slices.ContainsFunc(strings.Split(value, ","), func(user string) bool { return !k.MayUse(strings.TrimSpace(user)) })
+		return !slices.ContainsFunc(strings.Split(value, ","), func(user string) bool { return !k.NamesAlike(fsm.ShortName(user)) })
 	}
 	return slices.ContainsFunc(k.Labels, func(l fsm.Label) bool { return l.Name == name && (!valued || l.Value == value) })
 }

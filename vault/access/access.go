@@ -33,6 +33,12 @@ type Change struct {
 func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants, err error) {
 	cmd.Reason = ch.Reason
 	for _, g := range ch.Add {
+		if g.Who, err = s.ReadWho(string(g.Who)); err != nil {
+			return cmd, invalid(err)
+		}
+		if g.From = policy.NormalNetworks(g.From); g.Deny {
+			g.Who = s.Foreign().Respelled(g.Who)
+		}
 		if g.Rule, err = g.Normal(); err == nil {
 			err = policy.CheckRule(g.Rule)
 		}
@@ -43,7 +49,7 @@ func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants
 			g.Reach = reach(s, c, g.Scope)
 		}
 		if g.Owner != "" && err == nil {
-			g.Owner, err = fsm.ParseWho(string(g.Owner))
+			g.Owner, err = s.ReadWho(string(g.Owner))
 		}
 		if err != nil {
 			return cmd, invalid(err)
@@ -83,7 +89,7 @@ func reach(s *fsm.State, c policy.Principal, inner fsm.Scope) fsm.Scope {
 
 // resolve reads whom a caller names.
 func resolve(s *fsm.State, text string) (fsm.Who, error) {
-	who, err := fsm.ParseWho(text)
+	who, err := s.ReadWho(text)
 	if err != nil {
 		return who, err
 	}
@@ -246,7 +252,7 @@ func (n census) gone(who fsm.Who) string {
 	case who.Authority() != "" && a == nil:
 		return who.Authority() + " is no longer trusted"
 	case a != nil:
-		if _, denied := a.Denies("", strings.TrimPrefix(string(who), a.Name+"/")); denied {
+		if _, denied := a.DeniesAlike(strings.TrimPrefix(string(who), a.Name+"/")); denied {
 			return string(who) + " is denied"
 		}
 		if name := strings.Replace(string(who), a.Name+"/", "", 1); a.Provider == nil {
@@ -304,7 +310,7 @@ func (n census) hasKey(path fsm.KeyName) bool {
 
 // ChangeGroup adds and removes members. One to add is WHO, or WHO=SERIAL to say which of his certificates approves. Without a serial it is his only one.
 func (k *Keeper) ChangeGroup(ctx context.Context, c policy.Principal, id fsm.RequestID, name string, add, remove []string, reason string) (uint64, error) {
-	cmd := fsm.ChangeGroup{Name: strings.TrimPrefix(name, "@"), Reason: reason}
+	cmd := fsm.ChangeGroup{Name: strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(name), "group/"), "@"), Reason: reason}
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), fsm.Resource{})
 	if err != nil {
 		return 0, err
@@ -324,7 +330,7 @@ func (k *Keeper) ChangeGroup(ctx context.Context, c policy.Principal, id fsm.Req
 		if err != nil {
 			return 0, invalid(err)
 		}
-		cmd.Remove = append(cmd.Remove, who)
+		cmd.Remove = append(cmd.Remove, leaving(s, cmd.Name, who)...)
 	}
 	done, err := k.plane.Write(ctx, c, id, []any{name, add, remove, reason}, cmd)
 	return done.Index, err
@@ -346,6 +352,22 @@ func member(s *fsm.State, text string) (m fsm.Member, err error) {
 		m.Origin = origins[0]
 	}
 	return m, nil
+}
+
+// leaving returns the members that a removal means: each spelling of the name, unless a deny names the group, where leaving gives rights.
+func leaving(s *fsm.State, group string, who fsm.Who) (all []fsm.Who) {
+	denied := slices.ContainsFunc(s.Access().Grants(), func(g *fsm.Grant) bool { return g.Deny && string(g.Who) == "@"+group })
+	if g := s.Access().Group(group); g != nil && !denied {
+		for _, m := range g.Members {
+			if who.Alike(m.Who) {
+				all = append(all, m.Who)
+			}
+		}
+	}
+	if len(all) == 0 {
+		return []fsm.Who{who}
+	}
+	return all
 }
 
 // Membership is a member of a group, and whether he can approve now.

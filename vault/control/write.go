@@ -32,6 +32,7 @@ func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	if id == "" {
 		return fsm.Result{}, fmt.Errorf("%w: a write needs a request id (UUIDv7)", ErrInvalid)
 	}
+	cmd = p.State().Normalise(cmd)
 	deed := fsm.DeedOf(cmd)
 	policy.NoteOrder(ctx, deed)
 	if !deed.Has(fsm.Signed) { // of those the signature counts, and the leader asks

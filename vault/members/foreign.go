@@ -36,6 +36,7 @@ func (k *Keeper) Deny(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	if err != nil {
 		return 0, err
 	}
+	order.Identity = deniedIdentity(s, order)
 	if !order.Undo { // that names what the list shows
 		err = deniable(s, order)
 	}
@@ -44,7 +45,57 @@ func (k *Keeper) Deny(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	}
 	order.Serial = pki.SerialOf(order.Serial)
 	written, err := k.plane.Order(ctx, c, id, order)
+	if err == nil && !order.Undo {
+		err = missedSpellings(s, order)
+	}
 	return written.Index, err
+}
+
+// deniedIdentity returns the identity of a denial without the authority's name, as the provider or an earlier denial spells it.
+func deniedIdentity(s *fsm.State, order fsm.DenyForeign) string {
+	a, name := s.Foreign().Authority(order.Authority), strings.TrimSpace(order.Identity)
+	if a == nil || name == "" {
+		return name
+	}
+	if _, exact := a.Denies("", name); exact && a.Provider == nil {
+		return name
+	}
+	prefix := a.Name + "/"
+	if who, err := s.ReadWho(name); err == nil {
+		if bare, has := strings.CutPrefix(string(who), prefix); has && (a.Provider != nil || foreign.CanName(*a, bare) == nil) {
+			name = bare
+		}
+	}
+	if _, exact := a.Denies("", name); !exact {
+		if d, denied := a.DeniesAlike(name); denied && order.Undo {
+			name = d.Identity
+		} else {
+			name = strings.TrimPrefix(string(s.Foreign().Respelled(fsm.Who(prefix+name))), prefix)
+		}
+	}
+	if a.Provider != nil && strings.HasPrefix(name, prefix) { // Apply removes one prefix
+		return prefix + name
+	}
+	return name
+}
+
+// missedSpellings names the people whose sessions a denial leaves open at feature level 1, where it matches one spelling.
+func missedSpellings(s *fsm.State, order fsm.DenyForeign) error {
+	if s.FeatureLevel() >= 2 {
+		return nil
+	}
+	var missed []string
+	for _, who := range s.Foreign().Spellings(fsm.Who(order.Authority + "/" + order.Identity)) {
+		name := strings.TrimPrefix(string(who), order.Authority+"/")
+		if _, denied := s.Foreign().Authority(order.Authority).Denies("", name); !denied && name != order.Identity {
+			missed = append(missed, name)
+		}
+	}
+	if len(missed) == 0 {
+		return nil
+	}
+	const format = "%w: %s is denied, but at feature level 1 that misses other spellings of the name; deny each of them too: %s"
+	return fmt.Errorf(format, control.ErrInvalid, order.Identity, strings.Join(missed, ", "))
 }
 
 func deniable(s *fsm.State, order fsm.DenyForeign) error {

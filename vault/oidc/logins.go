@@ -119,6 +119,10 @@ func (l *Logins) Login(ctx context.Context, provider, token string, secret [32]b
 	case err != nil:
 		return fsm.Certificate{}, 0, fmt.Errorf("%w: the token of provider %s: %.300s", policy.ErrUnauthenticated, a.Name, strings.TrimPrefix(err.Error(), "oidc: "))
 	}
+	// At feature level 1, Apply refuses only the spelling that was denied.
+	if d, denied := a.DeniesAlike(open.Name); denied && d.Identity != open.Name && s.FeatureLevel() < 2 {
+		return fsm.Certificate{}, 0, fmt.Errorf("%w: %s/%s was denied at index %d; ask an administrator", policy.ErrDenied, a.Name, d.Identity, d.Index)
+	}
 	if err := l.plane.Tell(ctx, open); err != nil {
 		return fsm.Certificate{}, 0, err
 	}

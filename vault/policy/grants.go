@@ -111,6 +111,7 @@ func (q Question) grants(s *fsm.State, visit func(*fsm.Grant)) {
 func (q Question) his(s *fsm.State, visit func(map[fsm.Scope][]*fsm.Grant)) {
 	access, me := s.Access(), fsm.WhoOf(q.ID)
 	visit(access.Of(me))
+	access.DeniesAlike(me, visit)
 	for _, group := range access.GroupsOf(me) {
 		visit(access.Of(group))
 	}
@@ -118,6 +119,7 @@ func (q Question) his(s *fsm.State, visit func(map[fsm.Scope][]*fsm.Grant)) {
 		prefix := "@" + me.Authority() + "/"
 		for group := range strings.SplitSeq(string(q.Groups), "\n") {
 			visit(access.Of(fsm.Who(prefix + group)))
+			access.DeniesAlike(fsm.Who(prefix+group), visit)
 		}
 	}
 }

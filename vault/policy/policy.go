@@ -284,6 +284,11 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 	case fsm.Stolen(s, rec.Session().Signer):
 		return "", fmt.Errorf("%w: the provider's key that signed for your session is recorded as compromised here; when it has a new one: conclave login", ErrUnauthenticated)
 	}
+	if a := s.Foreign().Vouching(p.ID); a != nil { // at feature level 1 a denial in another case ends no session
+		if d, denied := a.DeniesAlike(strings.TrimPrefix(p.ID.Name(), a.Name+"/")); denied {
+			return "", fmt.Errorf("%w: %s was denied at index %d; ask an administrator", ErrUnauthenticated, fsm.WhoOf(p.ID), d.Index)
+		}
+	}
 	return rec.Role, nil
 }
 
@@ -300,7 +305,12 @@ func vouched(s *fsm.State, p Principal) error {
 	if p.Vouched != a.Since {
 		return ErrReconnect
 	}
-	if d, by, denied := s.Foreign().Denial(a, p.Serial, identity); denied {
+	d, by, denied := s.Foreign().Denial(a, p.Serial, identity)
+	if !denied {
+		d, denied = a.DeniesAlike(identity)
+		by = a.Name
+	}
+	if denied {
 		what := "--identity " + d.Identity
 		if d.Serial != "" {
 			what = "--serial 0x" + d.Serial

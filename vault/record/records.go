@@ -178,7 +178,8 @@ type EventQuery struct {
 
 func (q EventQuery) wants(e fsm.Event) bool {
 	actor := string(e.Actor)
-	return (q.Subject == "" || e.Subject == q.Subject) && (q.Actor == "" || actor == q.Actor || strings.HasSuffix(actor, "/"+q.Actor)) && among(q.Actions, e.Action)
+	by := q.Actor == "" || actor == q.Actor || strings.HasSuffix(actor, "/"+q.Actor) || fsm.WhoOf(e.Actor).Alike(fsm.ShortName(q.Actor))
+	return (q.Subject == "" || e.Subject == q.Subject) && by && among(q.Actions, e.Action)
 }
 
 // Chooses is for whoever reads a log from its first event on: whether an event is wanted, and whether a later one can be.

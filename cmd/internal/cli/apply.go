@@ -256,7 +256,8 @@ func (s *step) compare(have keySpec) {
 		}
 		s.list("labels", false, "remove", edit.GetRemoveLabels())
 	}
-	if gain, lose := except(want.Users, have.Users), except(have.Users, want.Users); want.Users != nil && len(gain)+len(lose) > 0 {
+	wanted := shortNames(want.Users)
+	if gain, lose := except(wanted, have.Users), except(have.Users, wanted); want.Users != nil && len(gain)+len(lose) > 0 {
 		s.list("users", true, "add", gain)
 		s.list("users", true, "remove", lose)
 		edit.SetLabels = append(edit.SetLabels, usersLabel(want.Users))

@@ -111,7 +111,9 @@ func bulkAction(e *Env, action string) *cobra.Command {
 				return badArgument(path+" exists already, so this job may have begun", "conclave bulk continue "+path+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
+			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
+				unmatched = slices.DeleteFunc(unmatched, func(class string) bool { return class == k.GetClass() })
 				todo.Keys = append(todo.Keys, chosenKey{k.GetName(), k.GetId(), newest(k)})
 				o := keyResult{Name: k.GetName(), Result: "would " + action, Detail: todo.skips(k)}
 				if o.Detail != "" {
@@ -119,10 +121,15 @@ func bulkAction(e *Env, action string) *cobra.Command {
 				}
 				plan = append(plan, o)
 			})
+			if err == nil && len(plan) > 0 && len(unmatched) > 0 {
+				e.say("warning: NOTHING REACHED in class %s: no key of it matches", strings.Join(unmatched, ", "))
+				reach{e, c}.nearKeys(cmd.Context(), unmatched...)
+			}
 			switch {
 			case err != nil:
 				return err
 			case len(plan) == 0:
+				reach{e, c}.nearKeys(cmd.Context(), slices.Concat(unmatched, query.GetLabels(), []string{strings.TrimSuffix(query.GetPrefix(), "/")})...)
 				return kind.New(kind.NotFound, "no key matches, so nothing was done", nil)
 			case dryRun:
 				return showResults(e, plan)

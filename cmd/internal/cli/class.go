@@ -275,7 +275,7 @@ func (f *controlFlags) apply(cmd *cobra.Command, class *vaultpb.Class) (err erro
 		class.DecryptWithoutQuorumFor = nil
 	}
 	for _, text := range f.named {
-		who, bad := fsm.ParseWho(text)
+		who, bad := fsm.ReadWho("", text)
 		if bad != nil {
 			return badArgument("--decrypt-without-quorum-for: "+bad.Error(), "")
 		}

@@ -172,7 +172,11 @@ func pkiDistrust(e *Env) *cobra.Command {
 				return err
 			}
 			req.Name, req.RequestId = args[0], e.flags.requestID
-			return e.show(c.DistrustAuthority(cmd.Context(), req))
+			report, err := reach{e, c}.ended(cmd.Context(), func() error { return e.show(c.DistrustAuthority(cmd.Context(), req)) })
+			if err == nil && cmd.Parent().Name() == "provider" { // the clients of an external CA are not recorded
+				report()
+			}
+			return err
 		}),
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
@@ -186,7 +190,11 @@ func pkiDeny(e *Env) *cobra.Command {
 		Use: "deny NAME --serial HEX|--identity IDENTITY", Short: "Refuse one certificate, or one client, of another authority", Args: cobra.ExactArgs(1),
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.Name, req.RequestId = args[0], e.flags.requestID
-			return e.show(c.DenyForeign(cmd.Context(), req))
+			err := e.show(c.DenyForeign(cmd.Context(), req))
+			if err == nil && !req.GetUndo() {
+				reach{e, c}.denial(cmd.Context(), req)
+			}
+			return err
 		}),
 	}
 	c.Flags().StringVar(&req.Serial, "serial", "", "of one client's certificate, in `hex` (0x… if it has digits only), not that of an authority between; the next one of the same client is good")

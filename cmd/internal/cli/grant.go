@@ -105,6 +105,9 @@ func changeGrants(ctx context.Context, e *Env, c *client.Client, req *vaultpb.Ch
 	req.RequestId = e.flags.requestID
 	reply, err := c.ChangeGrants(ctx, req)
 	if err != nil {
+		for _, g := range req.GetAdd() {
+			reach{e, c}.nearPeople(ctx, err, g.GetWho())
+		}
 		return err
 	}
 	if len(req.GetRemove()) > 0 || slices.ContainsFunc(req.GetAdd(), (*vaultpb.Grant).GetDeny) {
@@ -113,6 +116,9 @@ func changeGrants(ctx context.Context, e *Env, c *client.Client, req *vaultpb.Ch
 	for _, g := range reply.GetItems() {
 		if g.GetOrphaned() != "" {
 			e.say("warning: %s", g.GetOrphaned())
+		}
+		if g.GetDeny() {
+			reach{e, c}.deny(ctx, g)
 		}
 	}
 	if len(reply.GetItems()) == 0 && !e.structured() {
@@ -397,7 +403,14 @@ func groupChange(e *Env, add bool) *cobra.Command {
 			} else {
 				req.Remove = args[1:]
 			}
-			return e.show(c.ChangeGroup(cmd.Context(), req))
+			err := e.show(c.ChangeGroup(cmd.Context(), req))
+			for _, who := range req.GetRemove() {
+				reach{e, c}.nearPeople(cmd.Context(), err, who)
+			}
+			if err == nil && !add {
+				e.say("removed %s", amount(len(req.GetRemove()), "person", "people"))
+			}
+			return err
 		}),
 	}
 	if add {

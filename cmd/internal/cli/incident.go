@@ -59,7 +59,11 @@ func lockdownOrder(e *Env, verb, short string, order func(*client.Client, contex
 				}
 			}
 			req.RequestId = e.flags.requestID
-			return e.show(order(c, cmd.Context(), req))
+			err := e.show(order(c, cmd.Context(), req))
+			if verb == "start" {
+				reach{e, c}.lockdown(cmd.Context(), req, err)
+			}
+			return err
 		}),
 	}
 	c.Flags().StringVar(&req.Class, "class", "", "the keys of this class")
@@ -83,6 +87,7 @@ type incident struct {
 	reason   string
 	occurred *timestamppb.Timestamp
 	steps    []any
+	unknown  []string          // what could not be read, so the steps may be incomplete
 	twins    *vaultpb.KeyReply // the latest answer that named other keys with the same material
 }
 
@@ -163,6 +168,9 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 		warnOfTwins(in.env, in.twins)
 		record = record.with("same_key", in.twins.GetSamePrivateKey())
 	}
+	if len(in.unknown) > 0 {
+		record = record.with("unknown", in.unknown)
+	}
 	if in.env.structured() {
 		return errors.Join(err, in.env.Print(record))
 	}
@@ -184,6 +192,15 @@ func (in *incident) await(ctx context.Context) error {
 	return nil
 }
 
+// missing reports whether a read failed, and says so. That stops no step: the caller may lack only the right to look.
+func (in *incident) missing(what string, err error) bool {
+	if err != nil {
+		in.env.say("warning: the steps may be incomplete, because %s could not be read: %s", what, oneLine(err.Error()))
+		in.unknown = append(in.unknown, what+": "+oneLine(err.Error()))
+	}
+	return err != nil
+}
+
 // yours notes a step that is left to a person.
 func (in *incident) yours(step, command string) {
 	in.steps = append(in.steps, object{{"step", step}, {"state", "yours"}, {"command", command}})
@@ -191,7 +208,8 @@ func (in *incident) yours(step, command string) {
 
 // noteBelievers notes what is left to do about the rules and providers that believe the key. The key of an authority from elsewhere may be here as an ordinary one.
 func (in *incident) noteBelievers(ctx context.Context) {
-	trusted, _ := in.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{Key: in.key.GetName()}) // without the right to look there is nothing to say
+	trusted, err := in.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{Key: in.key.GetName()})
+	in.missing("the trusted authorities and providers", err)
 	for _, a := range trusted.GetItems() {
 		if a.GetProvider() != nil {
 			in.noteProvider(a.GetName())
@@ -208,7 +226,10 @@ func (in *incident) fingerprints(ctx context.Context) map[string]bool {
 		if v.GetOrigin() != "imported" && v.GetExportedAt() == nil {
 			continue
 		}
-		reply, _ := in.client.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: in.key.GetName(), Version: v.GetVersion()})
+		reply, err := in.client.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: in.key.GetName(), Version: v.GetVersion()})
+		if in.missing(fmt.Sprintf("the public key of version %d", v.GetVersion()), err) {
+			continue
+		}
 		if spki, err := publicKeyOf([]byte(reply.GetPem())); err == nil {
 			keys[fmt.Sprintf("%x", sha256.Sum256(spki))] = true
 		}
@@ -216,11 +237,12 @@ func (in *incident) fingerprints(ctx context.Context) map[string]bool {
 	return keys
 }
 
-// noteHolders notes the clients of this cluster whose certificates are for one of the keys. It notes none if they cannot be listed.
+// noteHolders notes the clients of this cluster whose certificates are for one of the keys.
 func (in *incident) noteHolders(ctx context.Context, keys map[string]bool) {
 	noted := map[string]bool{}
 	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
-	for page := range client.Pages(ctx, in.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) {
+	for page, err := range client.Pages(ctx, in.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) {
+		in.missing("the list of certificates", err)
 		for _, c := range page.GetItems() {
 			if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
 				noted[holder] = true
@@ -237,7 +259,8 @@ const maxImpersonated = 10
 func (in *incident) noteSessions(ctx context.Context, keys map[string]bool) {
 	people := map[string][]string{} // by provider
 	next := func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }
-	for page := range client.Pages(ctx, in.client.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, next) {
+	for page, err := range client.Pages(ctx, in.client.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, next) {
+		in.missing("the list of tokens", err)
 		for _, t := range page.GetItems() {
 			if provider, _, _ := strings.Cut(t.GetName(), "/"); keys[t.GetProviderKeySha256()] {
 				people[provider] = append(people[provider], t.GetName())
@@ -275,6 +298,7 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 	name, parent, length := in.key.GetName(), " --parent PARENT", uint32(0)
 	reply, err := in.client.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
+		in.missing("the authority", err)
 		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
 	}
 	warnOfVersions(in.env, reply.GetIssuer())
@@ -319,10 +343,11 @@ func (in *incident) replaceAuthority(ctx context.Context) {
 
 // recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.
 func (in *incident) recordOf(ctx context.Context, serial, chain string) *vaultpb.Issued {
-	for page := range client.Pages(ctx, in.client.ListIssuers, &vaultpb.ListIssuersRequest{}, func(q *vaultpb.ListIssuersRequest, next string) { q.PageToken = next }) {
+	for page, err := range client.Pages(ctx, in.client.ListIssuers, &vaultpb.ListIssuersRequest{}, func(q *vaultpb.ListIssuersRequest, next string) { q.PageToken = next }) {
+		in.missing("the list of issuers", err)
 		for _, one := range page.GetItems() {
 			found, err := in.client.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: one.GetName(), Serial: serial})
-			if err == nil && strings.HasPrefix(chain, found.GetCertificate()) {
+			if kind.Of(err) != kind.NotFound && !in.missing("the certificates of "+one.GetName(), err) && strings.HasPrefix(chain, found.GetCertificate()) {
 				return found.GetIssued()
 			}
 		}
@@ -391,6 +416,7 @@ func (in *incident) survey(ctx context.Context, back trial) object {
 	part := func(member, title string, table layout, reply proto.Message, err error) {
 		if err != nil {
 			in.env.say("warning: %s is not known: %s", title, oneLine(err.Error()))
+			in.unknown = append(in.unknown, title+": "+oneLine(err.Error()))
 			return
 		}
 		items := message(reply.ProtoReflect()).get("items")

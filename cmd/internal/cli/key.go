@@ -428,7 +428,7 @@ A key that a restore could not restrict again is released only by its name. Thes
 				req.Name = args[0]
 			}
 			req.RequestId = e.flags.requestID
-			return e.show(c.ReleaseKeys(cmd.Context(), req))
+			return reach{e, c}.release(cmd.Context(), req)
 		}),
 	}
 	f := c.Flags()

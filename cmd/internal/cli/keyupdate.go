@@ -58,7 +58,7 @@ func keyUpdate(e *Env) *cobra.Command {
 	listflag.LinesVar(s, &plan.labels, "label", "`name=value`, repeatable: add or replace this label; users=a,b replaces all users")
 	listflag.LinesVar(s, &req.RemoveLabels, "remove-label", "`name` of a label, repeatable")
 	listflag.LinesVar(s, &unlink, "remove-link", "`kind=target`, repeatable")
-	s.StringVar(&owner, "owner", "", "who answers for it, for example user/bob")
+	s.StringVar(&owner, "owner", "", "who answers for it, for example bob or administrator/ada")
 	versionFlag(e, c, &req.Version, "of the dates; 0: the primary one")
 	s.BoolVar(&req.NeverExportable, "never-exportable", false, "forbid every export of the key from now on; it cannot be taken back")
 	s.Uint64Var(&req.Revision, "if-revision", 0, "only if the key is still at this revision (key get shows it)")
@@ -110,6 +110,19 @@ func usersOf(k *vaultpb.Key) []string {
 	return own.Users()
 }
 
+// shortNames returns names in the spelling that the label users stores.
+func shortNames(names []string) (short []string) {
+	for _, name := range names {
+		short = append(short, string(fsm.ShortName(name)))
+	}
+	return short
+}
+
+// removes reports whether --remove-user names a user, in any spelling.
+func (u userChange) removes(user string) bool {
+	return slices.ContainsFunc(u.remove, func(name string) bool { return fsm.ShortName(name).Alike(fsm.ShortName(user)) })
+}
+
 // update changes the list as it was read, and reads it again if somebody else was faster.
 func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *vaultpb.UpdateKeyRequest) (*vaultpb.KeyReply, error) {
 	if req.GetRequestId() != "" {
@@ -118,7 +131,7 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 	if slices.ContainsFunc(req.GetSetLabels(), func(l *vaultpb.Label) bool { return l.GetName() == fsm.UsersLabel }) || slices.Contains(req.GetRemoveLabels(), fsm.UsersLabel) {
 		return nil, badArgument("the label users replaces all users, so --add-user and --remove-user do not go with it", "")
 	}
-	if i := slices.IndexFunc(u.add, func(name string) bool { return slices.Contains(u.remove, name) }); i >= 0 {
+	if i := slices.IndexFunc(u.add, u.removes); i >= 0 {
 		return nil, badArgument(u.add[i]+" is named with --add-user and with --remove-user", "one of them")
 	}
 	labels, revision := req.GetSetLabels(), req.GetRevision()
@@ -129,11 +142,11 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 		}
 		users := usersOf(reply.GetKey())
 		for _, name := range u.remove {
-			if !slices.Contains(users, name) {
+			if !slices.ContainsFunc(users, userChange{remove: []string{name}}.removes) {
 				return nil, badArgument(fmt.Sprintf("%s is no user of key %s; there are: %s", name, req.GetName(), cmp.Or(strings.Join(users, ", "), "none")), "")
 			}
 		}
-		users = slices.DeleteFunc(users, func(name string) bool { return slices.Contains(u.remove, name) })
+		users = slices.DeleteFunc(users, u.removes)
 		for _, name := range u.add {
 			if !slices.Contains(users, name) {
 				users = append(users, name)
@@ -152,6 +165,10 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 			err = kind.New(kind.Of(err), err.Error(), map[string]string{kind.MetaTry: fmt.Sprintf(
 				"the same command with --label users=%s --if-revision %d --request-id %s in place of --add-user and --remove-user", list.GetValue(), req.GetRevision(), id)})
 		}
+		if err == nil && len(u.remove) > 0 {
+			removed := slices.DeleteFunc(usersOf(reply.GetKey()), func(user string) bool { return !u.removes(user) })
+			e.say("removed %s: %s", amount(len(removed), "user", "users"), strings.Join(removed, ", "))
+		}
 		return changed, err
 	}
 }
@@ -159,11 +176,11 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 // maxTries is how often a key is read again that others change at the same time.
 const maxTries = 20
 
-// warnOfStrangers says which names in the label users are nobody's: AUTHORITY/NAME of an authority that is not trusted. People write user/app, as the log has it.
+// warnOfStrangers says which names in the label users are nobody's: AUTHORITY/NAME of an authority that is not trusted.
 func (e *Env) warnOfStrangers(ctx context.Context, c *client.Client, labels []*vaultpb.Label) {
 	var trusted *vaultpb.ListTrustedReply
 	for _, name := range usersOf(&vaultpb.Key{Labels: labels}) {
-		authority, own, foreign := strings.Cut(strings.TrimPrefix(name, "@"), "/")
+		authority, own, foreign := strings.Cut(strings.TrimPrefix(string(fsm.ShortName(name)), "@"), "/")
 		if !foreign {
 			continue
 		}

@@ -188,12 +188,6 @@ func providerCommand(e *Env) *cobra.Command {
 	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "End somebody's sessions, and refuse his logins"
 	deny.Flags().Lookup("serial").Hidden = true
 	deny.Long = "End somebody's sessions, and refuse his logins. A name means whoever has it here, and whoever the provider called so at his last login. It says whose sessions have ended."
-	deny.PostRunE = e.withClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if undo, _ := cmd.Flags().GetBool("undo"); !undo {
-			sayDenied(context.WithoutCancel(cmd.Context()), e, c, args[0])
-		}
-		return nil
-	})
 	c.AddCommand(providerAdd(e), remove, deny, &cobra.Command{
 		Use: "list", Short: "List the providers, with who is denied", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -211,29 +205,6 @@ func providerCommand(e *Env) *cobra.Command {
 		}),
 	})
 	return c
-}
-
-// sayDenied shows whom the latest denial has met. One that has met no session may have the wrong name.
-func sayDenied(ctx context.Context, e *Env, c *client.Client, provider string) {
-	var latest []string
-	trusted, _ := c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}) // without the right to look there is nothing to say
-	for _, a := range trusted.GetItems() {
-		for _, d := range a.GetDenied() {
-			if a.GetName() == provider && d.GetAt().AsTime().Equal(a.GetDenied()[len(a.GetDenied())-1].GetAt().AsTime()) {
-				latest = append(latest, provider+"/"+d.GetIdentity())
-			}
-		}
-	}
-	sessions := 0
-	for page, err := range client.Pages(ctx, c.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }) {
-		if err != nil {
-			return
-		}
-		sessions += len(slices.DeleteFunc(page.GetItems(), func(t *vaultpb.Token) bool { return !slices.Contains(latest, t.GetName()) }))
-	}
-	if e.say("denied: %s", strings.Join(latest, ", ")); sessions == 0 {
-		e.say("warning: nobody had a session under that name; if he has one, conclave token list shows what he is called here")
-	}
 }
 
 func providerAdd(e *Env) *cobra.Command {

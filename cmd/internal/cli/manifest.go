@@ -194,7 +194,7 @@ func (s keySpec) command() fsm.CreateKey {
 		c.Labels = append(c.Labels, fsm.Label{Name: name, Value: s.Labels[name]})
 	}
 	if len(s.Users) > 0 {
-		c.Labels = append(c.Labels, fsm.Label{Name: fsm.UsersLabel, Value: strings.Join(s.Users, ",")})
+		c.Labels = append(c.Labels, fsm.Label{Name: fsm.UsersLabel, Value: strings.Join(shortNames(s.Users), ",")})
 	}
 	for _, link := range s.Links {
 		name, target, _ := strings.Cut(link, "=")

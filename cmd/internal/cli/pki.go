@@ -78,11 +78,17 @@ func pkiRevoke(e *Env) *cobra.Command {
 				serial = pki.SerialOf(serial) // as lists have it
 				req.Serial = &serial          // also an empty one, which is no number: a variable of a script that is not set
 			}
+			req.Name = fsm.HolderName(fsm.Role(req.GetRole()), req.GetName())
 			if err := e.confirm(cmd.Context(), revocation(e, req)); err != nil {
 				return err
 			}
 			req.RequestId = e.flags.requestID
-			reply, err := c.RevokeCertificate(cmd.Context(), req)
+			var reply *vaultpb.OrderReply
+			report, err := reach{e, c}.ended(cmd.Context(), func() (err error) {
+				reply, err = c.RevokeCertificate(cmd.Context(), req)
+				return err
+			})
+			reach{e, c}.nearPeople(cmd.Context(), err, req.GetRole()+"/"+req.GetName())
 			if status.Code(err) == codes.Unauthenticated && ownRevocation(e, req) { // it cut its own connection, and the second try is nobody's
 				e.say("your certificate is not accepted any more: it is revoked")
 				return nil
@@ -93,6 +99,7 @@ func pkiRevoke(e *Env) *cobra.Command {
 			if ownRevocation(e, req) { // who cannot ask any more
 				return nil
 			}
+			report()
 			left, err := remains(cmd.Context(), c, req) // after it, because the revocation waits for nothing
 			if err != nil {
 				e.say("warning: it is not known what else was made with it and is still good; see conclave pki list -o wide: %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -42,6 +43,7 @@ func tokenCreate(e *Env) *cobra.Command {
 				}
 			}
 			req.RequestId = e.flags.requestID
+			req.Name, req.Networks = fsm.HolderName(fsm.Role(req.GetRole()), req.GetName()), policy.NormalNetworks(req.GetNetworks())
 			token, reply, err := c.NewToken(cmd.Context(), req)
 			if err != nil {
 				return notRepeatable(err, "token")

@@ -125,7 +125,7 @@ func (r *review) check() error {
 		return badArgument(fmt.Sprintf("--by %.60q is neither key nor person", r.by), "")
 	}
 	if r.who != "" {
-		who, err := fsm.ParseWho(r.who)
+		who, err := fsm.ReadWho("", r.who)
 		if err != nil {
 			return badArgument(err.Error(), "")
 		}

@@ -151,7 +151,7 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 	name, strength := k.GetName(), table.Of(k.GetAlgorithm())
 	it := item{
-		Name: name, ID: k.GetId(), Algorithm: k.GetAlgorithm(), Class: k.GetClass(), State: k.GetState(), Owner: string(fsm.WhoOf(fsm.Actor(k.GetOwner()))), Purpose: k.GetPurpose(), Labels: map[string]string{},
+		Name: name, ID: k.GetId(), Algorithm: k.GetAlgorithm(), Class: k.GetClass(), State: k.GetState(), Owner: string(fsm.ShortName(k.GetOwner())), Purpose: k.GetPurpose(), Labels: map[string]string{},
 		Bits: strength.Bits, Status: strength.Status(s.At), QuantumSafe: strength.QuantumSafe, DeprecatedAfter: strength.DeprecatedAfter, DisallowedAfter: strength.DisallowedAfter,
 		Created: timeOf(k.GetCreatedAt()), Uses: s.usesOf(name), UsedBy: []string{}, Dates: datesOf(k, s.issuers[name], strength, s.At),
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),

@@ -1,0 +1,366 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// reach tells people what a restriction reached. It writes to stderr, and a listing that fails never fails the restriction.
+type reach struct {
+	env    *Env
+	client *client.Client
+}
+
+// maxNear near matches are shown.
+const maxNear = 5
+
+// nearMatches returns the known names that differ from the typed one by case, by two edits, or by their end.
+func nearMatches(typed string, known []string) []string {
+	measure := &cobra.Command{SuggestionsMinimumDistance: 2}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(known))) {
+		if name != typed && name != "" && !strings.Contains(name, " ") {
+			measure.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
+		}
+	}
+	near := measure.SuggestionsFor(typed)
+	return near[:min(len(near), maxNear)]
+}
+
+func amount(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+func (r reach) nothing(what, typed string, known []string) {
+	r.env.say("warning: NOTHING REACHED: %s", what)
+	r.near(typed, known)
+}
+
+func (r reach) near(typed string, known []string) {
+	if near := nearMatches(typed, known); len(near) > 0 {
+		r.env.say("near matches: %s", strings.Join(near, ", "))
+	}
+}
+
+// known reports whether a listing succeeded, and warns if not.
+func (r reach) known(err error) bool {
+	if err != nil {
+		r.env.say("warning: what this reached is not known: %s", oneLine(err.Error()))
+	}
+	return err == nil
+}
+
+// keys visits the keys that the caller may read.
+func (r reach) keys(ctx context.Context, q *vaultpb.ListKeysRequest, visit func(*vaultpb.Key)) error {
+	q.PageSize = maxPage
+	for page, err := range client.Pages(ctx, r.client.ListKeys, q, func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }) {
+		if err != nil {
+			return err
+		}
+		for _, k := range page.GetItems() {
+			visit(k)
+		}
+	}
+	return nil
+}
+
+// credential is a certificate, a token or a session.
+type credential struct {
+	who    fsm.Who
+	serial string
+	groups []string
+	valid  bool
+}
+
+func (r reach) tokens(ctx context.Context) (all []credential, err error) {
+	next := func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(ctx, r.client.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, next) {
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range page.GetItems() {
+			valid := !t.GetRevoked() && t.GetRenewableUntil().AsTime().After(time.Now())
+			all = append(all, credential{fsm.ShortName(t.GetRole() + "/" + t.GetName()), t.GetId(), t.GetGroups(), valid})
+		}
+	}
+	return all, nil
+}
+
+func (r reach) credentials(ctx context.Context) ([]credential, error) {
+	all, err := r.tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(ctx, r.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) {
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range page.GetItems() {
+			all = append(all, credential{who: fsm.ShortName(c.GetRole() + "/" + c.GetName()), serial: c.GetSerial(), valid: isGood(c)})
+		}
+	}
+	return all, nil
+}
+
+// names are those by which a rule can name the holder.
+func (c credential) names() []string {
+	all := []string{string(c.who)}
+	for _, group := range c.groups {
+		all = append(all, "@"+c.who.Authority()+"/"+group)
+	}
+	return all
+}
+
+func namesOf(all []credential) (names []string) {
+	for _, c := range all {
+		names = append(names, c.names()...)
+	}
+	return names
+}
+
+// nearPeople adds near matches to the refusal of an unknown name.
+func (r reach) nearPeople(ctx context.Context, refusal error, typed string) {
+	if kind.Of(refusal) != kind.NotFound {
+		return
+	}
+	if all, err := r.credentials(ctx); err == nil { // the refusal is the message that matters
+		r.near(string(fsm.ShortName(typed)), namesOf(all))
+	}
+}
+
+// ended runs a command that ends credentials, and counts those that were valid before it and are not after it.
+func (r reach) ended(ctx context.Context, restrict func() error) (report func(), err error) {
+	brief, cancel := context.WithTimeout(ctx, time.Second) // the restriction must not wait for a report
+	defer cancel()
+	before, listErr := r.credentials(brief)
+	return func() {
+		after, err := r.credentials(ctx)
+		if !r.known(listErr) || !r.known(err) {
+			return
+		}
+		valid, people, n := map[string]bool{}, map[fsm.Who]bool{}, 0
+		for _, c := range before {
+			valid[c.serial] = c.valid
+		}
+		for _, c := range after {
+			if valid[c.serial] && !c.valid {
+				n, people[c.who] = n+1, true
+			}
+		}
+		if n == 0 {
+			r.env.say("warning: NOTHING REACHED: no certificate, token or session that the cluster records was still valid")
+			return
+		}
+		r.env.say("reached %s of %s", amount(n, "certificate, token or session", "certificates, tokens or sessions"), amount(len(people), "person", "people"))
+	}, restrict()
+}
+
+// lockdown counts the keys of a lockdown, or shows near matches if it was refused for choosing none.
+func (r reach) lockdown(ctx context.Context, req *vaultpb.LockdownRequest, refusal error) {
+	typed, query := req.GetClass()+req.GetLabel()+string(fsm.ShortName(req.GetOwner())), &vaultpb.ListKeysRequest{}
+	switch {
+	case kind.Of(refusal) == kind.NotFound:
+		r.nearKeys(ctx, typed)
+		return
+	case refusal != nil:
+		return
+	case req.GetClass() != "":
+		query.Classes = []string{strings.TrimSpace(req.GetClass())}
+	case req.GetLabel() != "":
+		query.Labels = []string{req.GetLabel()}
+	}
+	n := 0
+	if r.known(r.keys(ctx, query, func(k *vaultpb.Key) {
+		if k.GetLockdown() != "" && (req.GetOwner() == "" || fsm.ShortName(req.GetOwner()).Alike(fsm.ShortName(k.GetOwner()))) {
+			n++
+		}
+	})) {
+		r.env.say("reached %s that you may read", amount(n, "key", "keys"))
+	}
+}
+
+// nearKeys shows the names, paths, classes, owners and labels of keys that are close to what was typed.
+func (r reach) nearKeys(ctx context.Context, typed ...string) {
+	var known []string
+	if r.known(r.keys(ctx, &vaultpb.ListKeysRequest{}, func(k *vaultpb.Key) {
+		known = append(append(known, pathsOf(k)...), k.GetClass(), string(fsm.ShortName(k.GetOwner())))
+		for _, l := range k.GetLabels() {
+			if l.GetName() != fsm.UsersLabel {
+				known = append(known, l.GetName()+"="+l.GetValue())
+			}
+		}
+		for _, user := range usersOf(k) {
+			known = append(known, fsm.UsersLabel+"="+user)
+		}
+	})) {
+		for _, text := range typed {
+			if text != "" {
+				r.near(text, known)
+			}
+		}
+	}
+}
+
+// pathsOf are the scopes that contain a key.
+func pathsOf(k *vaultpb.Key) []string {
+	name := k.GetName()
+	all := []string{string(fsm.ScopeOfClass(k.GetClass()))}
+	for end := len(name); end > 0; end = strings.LastIndexByte(name[:end], '/') {
+		all = append(all, name[:end])
+	}
+	return all
+}
+
+// deny counts the keys and the people of a deny. It may be meant for what does not exist yet, so reaching nothing is a warning.
+func (r reach) deny(ctx context.Context, g *vaultpb.Grant) {
+	keys, path, query := 0, g.GetPath(), &vaultpb.ListKeysRequest{}
+	if class, is := fsm.Scope(path).Class(); is {
+		query.Classes = []string{class}
+	} else if fsm.Scope(path) != fsm.Everything {
+		query.Prefix = path
+	}
+	if !r.known(r.keys(ctx, query, func(k *vaultpb.Key) {
+		if query.GetPrefix() == "" || slices.Contains(pathsOf(k), path) {
+			keys++
+		}
+	})) {
+		return
+	}
+	if keys == 0 && fsm.Scope(path) != fsm.Everything {
+		r.env.say("warning: NOTHING REACHED: you can see no key in %s; the deny applies to keys made there later", path)
+		r.nearKeys(ctx, path)
+		return
+	}
+	all, err := r.credentials(ctx)
+	who := fsm.Who(g.GetWho())
+	var groups *vaultpb.ListGroupsReply
+	if err == nil && who.IsGroup() && who.Authority() == "" {
+		groups, err = r.client.ListGroups(ctx, &vaultpb.ListGroupsRequest{})
+	}
+	if err != nil { // a team's officer may not list people
+		r.env.say("reached %s; how many people is not known: %s", amount(keys, "key", "keys"), oneLine(err.Error()))
+		return
+	}
+	people := map[string]bool{}
+	for _, m := range groups.GetItems() {
+		if "@"+m.GetGroup() == string(who) && m.GetWho() != "" {
+			people[m.GetWho()] = true
+		}
+	}
+	for _, c := range all {
+		if c.valid && slices.ContainsFunc(c.names(), func(name string) bool { return who.Alike(fsm.Who(name)) }) {
+			people[string(c.who)] = true
+		}
+	}
+	if len(people) == 0 {
+		const later = "; the deny applies to anyone who calls under that name, also with a certificate of an external CA"
+		r.nothing("the cluster records no valid credential of "+string(who)+later, string(who), namesOf(all))
+		return
+	}
+	r.env.say("reached %s and %s", amount(keys, "key", "keys"), amount(len(people), "person", "people"))
+}
+
+// denial reports the denial of a provider's identity, or of a client of an external CA.
+func (r reach) denial(ctx context.Context, req *vaultpb.DenyForeignRequest) {
+	trusted, err := r.client.ListTrusted(ctx, &vaultpb.ListTrustedRequest{})
+	i := slices.IndexFunc(trusted.GetItems(), func(a *vaultpb.ForeignAuthority) bool { return a.GetName() == req.GetName() })
+	if !r.known(err) || i < 0 {
+		return
+	}
+	a, typed := trusted.GetItems()[i], fsm.ShortName(req.GetIdentity())
+	if a.GetProvider() == nil {
+		r.env.say("denied 1 name or serial number; the cluster has no list of this CA's clients, so check it against the certificate")
+		return
+	}
+	if typed.Authority() != a.GetName() {
+		typed = fsm.Who(a.GetName() + "/" + strings.TrimSpace(req.GetIdentity()))
+	}
+	denied := deniedWith(a, typed)
+	all, err := r.tokens(ctx)
+	if r.env.say("denied: %s", strings.Join(denied, ", ")); !r.known(err) {
+		return
+	}
+	people, sessions := map[fsm.Who]bool{}, 0
+	for _, c := range all {
+		if slices.ContainsFunc(denied, func(name string) bool { return c.who.Alike(fsm.Who(name)) }) {
+			people[c.who], sessions = true, sessions+1
+		}
+	}
+	if sessions == 0 {
+		r.nothing("nobody had a session under that name; later logins under it are refused", string(typed), namesOf(all))
+		return
+	}
+	r.env.say("reached %s of %s", amount(sessions, "session", "sessions"), amount(len(people), "person", "people"))
+}
+
+// deniedWith lists the identities that one command denied: the typed one, and those of people who were renamed to it.
+func deniedWith(a *vaultpb.ForeignAuthority, typed fsm.Who) (names []string) {
+	var at time.Time
+	for _, d := range a.GetDenied() {
+		if at = d.GetAt().AsTime(); typed.Alike(fsm.Who(a.GetName() + "/" + d.GetIdentity())) {
+			break
+		}
+	}
+	for _, d := range a.GetDenied() {
+		if d.GetAt().AsTime().Equal(at) {
+			names = append(names, a.GetName()+"/"+d.GetIdentity())
+		}
+	}
+	return names
+}
+
+// held lists the held keys, or the one that a release names.
+func (r reach) held(ctx context.Context, name string) (names []string, err error) {
+	err = r.keys(ctx, &vaultpb.ListKeysRequest{Prefix: name}, func(k *vaultpb.Key) {
+		if k.GetHeld() && (name == "" || k.GetName() == name) {
+			names = append(names, k.GetName())
+		}
+	})
+	return names, err
+}
+
+// release releases keys and lists them.
+func (r reach) release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) error {
+	before, listErr := r.held(ctx, req.GetName())
+	reply, err := r.client.ReleaseKeys(ctx, req)
+	if err != nil {
+		return err
+	}
+	after, err := r.held(ctx, req.GetName())
+	if !r.known(listErr) || !r.known(err) {
+		return r.env.Print(reply)
+	}
+	slices.Sort(after)
+	released := []string{}
+	for _, name := range before {
+		if _, still := slices.BinarySearch(after, name); !still {
+			released = append(released, name)
+		}
+	}
+	if len(released) == 0 {
+		r.env.say("warning: NOTHING REACHED: no held key that you may read was released")
+		r.nearKeys(ctx, req.GetClass(), req.GetLabel())
+	} else {
+		r.env.say("released %s", amount(len(released), "key", "keys"))
+	}
+	if r.env.structured() {
+		return r.env.Print(message(reply.ProtoReflect()).with("released", released))
+	}
+	if len(released) == 0 {
+		return nil
+	}
+	return r.env.write(strings.Join(released, "\n") + "\n")
+}
