@@ -167,7 +167,7 @@ func (u userChange) update(ctx context.Context, e *Env, c *client.Client, req *v
 		}
 		if err == nil && len(u.remove) > 0 {
 			removed := slices.DeleteFunc(usersOf(reply.GetKey()), func(user string) bool { return !u.removes(user) })
-			e.say("removed %s: %s", amount(len(removed), "user", "users"), strings.Join(removed, ", "))
+			e.say("removed %s", amount(len(removed), "user", "users"))
 		}
 		return changed, err
 	}
