@@ -1,25 +1,19 @@
-// Package transport serves the public API: gRPC over TLS 1.3, one service per concern, each method a few lines between a
-// protobuf message and a call of package vault. By HTTP/1.1 the same port has REST, the console, health and metrics.
+// Package transport composes the server for clients. It decides nothing about keys.
 //
-// Every call goes through one door (door.go), whichever protocol it comes by: grpc.go and http.go hand it the request, and encode its answer. Each further protocol is a folder:
-// rest, transit, publish and console. It turns its requests into calls of the API on this same node (inside.go), and touches no lower layer.
+//	pipeline                        what every request passes: listener, TLS, identity, limits, rates, errors, the check before a release
+//	api                             the handlers of the RPCs, their table, and the conversion between protobuf and domain types
+//	rest, transit, publish, console one folder for each protocol; each turns its requests into calls of the API
+//	agent, kms, p11                 protocols that run on the client's machine
+//	client, vaultpb, kind           the public Go API
 //
-// It is the one place where a connection becomes a caller (greet.go makes the handshake, identity.go reads what it proved), where an error gets its kind (errors.go, with
-// the table of transport/kind), and where protobuf becomes domain types and back (convert.go). It decides nothing about keys.
+// This package itself has the wiring (server.go), and the pages that belong to no protocol: health and metrics.
 //
 // Where a change goes
 //
-//	an RPC              vault.proto, with its path for rest, and scripts/generate.sh; a method beside its neighbours here; the command in cmd/internal/cli
-//	a field of a key    vault.proto and convert_key.go; a test names every field that was forgotten
-//	a kind of error     the table of transport/kind; errors.go, if a layer below has a sentinel for it; what forbids the use of a key: guard.Forbids, too
+//	a protocol        a new folder, and one line in server.go: a pipeline.Route over HTTP, otherwise a pipeline.Protocol
+//	an RPC            vault.proto and scripts/generate.sh; its handler in api, and its row in api/methods.go
+//	a field of a key  vault.proto and api/convert_key.go; a test names every field that was forgotten
+//	a kind of error   the table of kind; pipeline/errors.go, if a layer below has a sentinel for it; guard.Forbids, if it stops a key
 //
-// What may not be touched, because programs rely on it: numbers and names in vault.proto, kinds of error and their codes.
-//
-// Locks: port.mu comes before inFlight.mu. Under either, only the raw connection may be closed.
-//
-// A request may carry an API token, which then says who calls (tokens.go). Before its work it waits for its caller's share of the node (rates.go).
-//
-// Who may connect: everybody. The handshake proves the key in a client's certificate. At every call the replicated state says whose key
-// that is. Who shows none, or one that the state does not know, and sends no token, may ask for the node's health, log in, and fetch what issuers publish.
-// limits.go says what strangers and clients can take of the node; DESIGN.md says who is refused where, and what is logged.
+// Programs rely on the numbers and names in vault.proto, and on the kinds of error and their codes.
 package transport

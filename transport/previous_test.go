@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/agent"
+	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -45,7 +46,7 @@ func startAgent(t *testing.T, c *client.Client) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	ended := make(chan error, 1)
-	go func() { ended <- agent.Serve(t.Context(), l, c) }()
+	go func() { ended <- agent.Serve(t.Context(), l, c, api.Relayed) }()
 	t.Cleanup(func() { must(t, <-ended) })
 	return l.Addr().String()
 }

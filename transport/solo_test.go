@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/transport"
+	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -126,13 +127,13 @@ func (s *solo) serve() {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(s.t, err)
 	s.addr = l.Addr().String()
-	server := transport.New(transport.Config{
+	health := &transport.Health{Alive: func(context.Context) error { return nil }, Ready: s.vault.Seal.Ready, Logger: slog.New(slog.DiscardHandler)}
+	server := transport.New(pipeline.Config{
 		Node: "n1", Vault: s.vault, Listener: countingListener{l, &s.accepted}, Logger: slog.New(slog.NewJSONHandler(s.log, nil)),
-		TLS: transport.TLS(func() *tls.Certificate {
+		Certificate: func() *tls.Certificate {
 			return &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: s.token.Identity()}
-		}),
-		Health: &transport.Health{Alive: func(context.Context) error { return nil }, Ready: s.vault.Seal.Ready, Logger: slog.New(slog.DiscardHandler)},
-	})
+		},
+	}, health)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()

@@ -29,7 +29,7 @@ product() {
 }
 
 # What several rows share.
-issuer='vault/issuer/ fsm/issue transport/issuers.go cmd/internal/cli/ca'
+issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/cli/ca'
 transit='transport/transit/'
 p11='transport/p11/ cmd/internal/cli/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
@@ -41,7 +41,7 @@ product rig "the cluster and the shell that the tests in interop use" \
   package=interop/rig covers="cmd/internal/dev/"
 product prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" \
   package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
-  covers="transport/metrics/ transport/traces/ transport/observe transport/health cmd/internal/node/metrics scripts/package/monitoring/"
+  covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
 product rsyslog "rsyslog receives every record, although it is killed" \
   package=cmd/e2e tests="TestSyslog" pages="syslog" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
   covers="vault/feed/ vault/usage/ cmd/internal/node/feeds"

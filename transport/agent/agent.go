@@ -34,9 +34,9 @@ const (
 	stopTimeout = 3 * time.Second // for calls under way
 )
 
-// Serve answers at l until ctx ends, and closes it.
-func Serve(ctx context.Context, l net.Listener, c *client.Client) error {
-	r := relay{c}
+// Serve answers at l until ctx ends, and closes it. It passes on the RPCs for whose full name offered is true.
+func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(method string) bool) error {
+	r := relay{c, offered}
 	rpc, web, vault := grpc.NewServer(grpc.UnknownServiceHandler(r.answer)), rest.New(r), transit.New(r, r.ready)
 	server := &http.Server{ReadTimeout: readTimeout, Protocols: new(http.Protocols), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
@@ -68,13 +68,9 @@ func Serve(ctx context.Context, l net.Listener, c *client.Client) error {
 }
 
 // relay is the client, less what a local program may not do with it.
-type relay struct{ client *client.Client }
-
-// offered lists what is passed on. The rest is about credentials and members: with that a program could take the agent's identity away with it.
-func offered(method string) bool {
-	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/conclave.vault.v1."), "/")
-	return service == "Crypto" || service == "Keys" || service == "Classes" || service == "Log" || service == "Issuers" ||
-		method == vaultpb.Cluster_Status_FullMethodName || method == vaultpb.Access_Explain_FullMethodName || method == vaultpb.Logins_GetSelf_FullMethodName
+type relay struct {
+	client  *client.Client
+	offered func(method string) bool
 }
 
 // ready says why no node uses keys.
@@ -96,7 +92,7 @@ var errNotOffered = kind.New(kind.Denied, "the agent offers keys, their use, cla
 
 // Invoke implements grpc.ClientConnInterface. Of the caller's headers only the request's name and the demanded index go on.
 func (r relay) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
-	if !offered(method) {
+	if !r.offered(method) {
 		return errNotOffered
 	}
 	sent, _ := metadata.FromOutgoingContext(ctx)

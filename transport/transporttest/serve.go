@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -95,12 +96,11 @@ func (c *Cluster) serveBy(id fsm.NodeID, l net.Listener, shown func() *tls.Certi
 	c.t.Helper()
 	v, s, conns := c.Node(id).Vault, &Server{Addr: l.Addr().String()}, &cutter{Listener: l}
 	registry := prometheus.NewRegistry()
-	server := transport.New(transport.Config{
+	health := &transport.Health{Alive: func(context.Context) error { return nil }, Ready: v.Seal.Ready, Logger: slog.New(slog.DiscardHandler)}
+	server := transport.New(pipeline.Config{
 		Node: string(id), Vault: v, Listener: conns, Metrics: registry, Logger: slog.New(slog.DiscardHandler),
-		TLS:    transport.TLS(shown),
-		Health: &transport.Health{Alive: func(context.Context) error { return nil }, Ready: v.Seal.Ready, Logger: slog.New(slog.DiscardHandler)},
-		Unary:  []grpc.UnaryServerInterceptor{s.unary}, Stream: []grpc.StreamServerInterceptor{s.streams},
-	})
+		Certificate: shown, Unary: []grpc.UnaryServerInterceptor{s.unary}, Stream: []grpc.StreamServerInterceptor{s.streams},
+	}, health)
 	ctx, end := context.WithCancel(context.WithoutCancel(c.t.Context()))
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/agent"
+	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -48,7 +49,7 @@ Whoever can open the socket acts as you, but cannot make, renew or revoke creden
 			e.say("conclave agent: ready at %s", socket)
 			g, ctx := errgroup.WithContext(cmd.Context())
 			cmd.SetContext(ctx)
-			g.Go(func() error { return agent.Serve(ctx, l, c) })
+			g.Go(func() error { return agent.Serve(ctx, l, c, api.Relayed) })
 			if !noRenew {
 				keepRenewing(e, cmd, c)
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport"
+	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/archive"
 	"github.com/conclave-vault/conclave/vault/proof"
@@ -78,7 +78,7 @@ func keptEvents(log *archive.Events) eventLister {
 		if err != nil {
 			return nil, badArgument("the page token is not one of this list", "")
 		}
-		q, page := transport.EventQueryFromPB(r), &vaultpb.EventList{}
+		q, page := api.EventQueryFromPB(r), &vaultpb.EventList{}
 		if first := log.First(); first > 0 && from <= first {
 			page.Archived = &vaultpb.LogFloor{Leaf: first}
 		}
@@ -95,7 +95,7 @@ func keptEvents(log *archive.Events) eventLister {
 			}
 			wanted, more := q.Chooses(event)
 			if wanted {
-				page.Items = append(page.Items, transport.EventToPB(event))
+				page.Items = append(page.Items, api.EventToPB(event))
 			}
 			return more && ctx.Err() == nil
 		})

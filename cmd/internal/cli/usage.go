@@ -20,7 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport"
+	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
@@ -131,7 +131,7 @@ With --data-dir the uses come from files: an archive, or the disk of a former no
 }
 
 func useFilter(q *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
-	f, err := transport.UseFilterFromPB(q)
+	f, err := api.UseFilterFromPB(q)
 	if err == nil {
 		err = vault.CheckUseFilter(f)
 	}
@@ -217,7 +217,7 @@ func keptUses(ctx context.Context, e *Env, c *client.Client, dir, keyFile, key s
 		reply := &vaultpb.ListUsesReply{}
 		for _, r := range page.Entries {
 			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
-			reply.Items = append(reply.Items, files.withCaller(transport.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))
+			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))
 		}
 		if !page.Done {
 			reply.NextPageToken = strconv.FormatUint(page.Next, 10)

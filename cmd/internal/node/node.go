@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport"
+	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/alert"
@@ -307,10 +308,10 @@ func (n *node) newAPI(l net.Listener) (err error) {
 	if n.shown, err = openShown(n.cfg.DataDir, n.membership.ClusterID, n.cfg.Node, n.token); err != nil {
 		return fmt.Errorf("the certificate for clients: %w", err)
 	}
-	n.api = transport.New(transport.Config{
-		Node: n.cfg.Node, Vault: n.vault, Listener: l, TLS: transport.TLS(n.shown.now.Load),
-		Health: n.answers(), Logger: n.log, Capacity: n.cfg.Capacity, Metrics: n.newRegistry(), Tracer: n.tracer,
-	})
+	n.api = transport.New(pipeline.Config{
+		Node: n.cfg.Node, Vault: n.vault, Listener: l, Certificate: n.shown.now.Load,
+		Logger: n.log, Capacity: n.cfg.Capacity, Metrics: n.newRegistry(), Tracer: n.tracer,
+	}, n.answers())
 	return nil
 }
 

@@ -1,0 +1,152 @@
+package api
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Status implements vaultpb.ClusterServer.
+func (s clusterServer) Status(ctx context.Context, _ *vaultpb.StatusRequest) (*vaultpb.StatusReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.StatusReply, error) {
+		st, err := s.vault.Members.Status(ctx, c)
+		if len(metadata.ValueFromIncomingContext(ctx, alert.NoticesHeader)) == 0 {
+			st.Alerts = slices.DeleteFunc(st.Alerts, alert.Alert.IsNotice)
+		}
+		var held fsm.Time
+		if st.Cluster.Hold != nil {
+			held = st.Cluster.Hold.Since
+		}
+		return &vaultpb.StatusReply{
+			Epoch: st.Cluster.Epoch, HeldSince: stamp(held), Rotation: rotationToPB(st.Rotation), DrillsOverdue: each(st.Drills, drillToPB), MasterExposure: st.Exposure, Alerts: each(st.Alerts, alertToPB),
+			RosterGone: each(st.Gone, nodeName), Cluster: st.Cluster.ID, Leader: string(st.Leader), Nodes: each(st.Nodes, nodeStatusToPB), Node: string(st.Node), Dev: st.Cluster.Dev,
+			MasterGeneration: st.Generation, RosterVersion: st.Roster, LogSize: st.LogSize, Index: st.Index,
+			FeatureLevel: st.Cluster.FeatureLevel, AdministratorsUntil: stamp(st.AdministratorsUntil), Leaderless: st.Leaderless,
+			MayDecrypt: each(st.Graces, graceToPB), NeededDatacenters: st.NeededDatacenters, UnsealedDatacenter: st.UnsealedDatacenter,
+			Keys: uint64(st.Keys.Living), KeysLeft: uint64(st.Keys.Left()), DestroyedKeys: uint64(st.Keys.Destroyed), NamesLeft: uint64(st.Keys.NamesLeft()),
+		}, err
+	})
+}
+
+// ListNodes implements vaultpb.ClusterServer.
+func (s clusterServer) ListNodes(ctx context.Context, _ *vaultpb.ListNodesRequest) (*vaultpb.ListNodesReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListNodesReply, error) {
+		all, err := s.vault.Members.List(ctx, c)
+		return &vaultpb.ListNodesReply{Items: each(all.Nodes, nodeToPB), RosterGone: each(all.Gone, nodeName), Index: all.Index}, err
+	})
+}
+
+// CreateJoinToken implements vaultpb.ClusterServer.
+func (s clusterServer) CreateJoinToken(ctx context.Context, r *vaultpb.CreateJoinTokenRequest) (*vaultpb.CreateJoinTokenReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.CreateJoinTokenReply, error) {
+		t, expires, index, err := s.vault.Members.CreateJoinToken(ctx, c, fsm.RequestID(r.GetRequestId()), members.Invitation{Node: fsm.NodeID(r.GetNode()), Life: duration(r.GetTtl()), Witness: r.GetWitness()})
+		if err != nil {
+			return nil, err
+		}
+		text, err := t.Reveal()
+		return &vaultpb.CreateJoinTokenReply{Token: text, Node: string(t.Node), ExpiresAt: timestamppb.New(expires), Index: index}, err
+	})
+}
+
+// IssueCertificate implements vaultpb.ClusterServer.
+func (s clusterServer) IssueCertificate(ctx context.Context, r *vaultpb.IssueCertificateRequest) (*vaultpb.IssueCertificateReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.IssueCertificateReply, error) {
+		cert, rec, index, err := s.vault.Members.IssueCertificate(ctx, c, fsm.RequestID(r.GetRequestId()), members.CertificateRequest{
+			Role: fsm.Role(r.GetRole()), Name: r.GetName(), CSR: r.GetCsr(), Life: duration(r.GetTtl()), Returning: r.GetReturning(),
+			Signature: warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &vaultpb.IssueCertificateReply{
+			Certificate: cert.Raw, Ca: s.vault.Control.State().Cluster().Authority.Certificate, Record: certificateToPB(rec), Index: index,
+		}, nil
+	})
+}
+
+// GetAuthority implements vaultpb.ClusterServer.
+func (s clusterServer) GetAuthority(ctx context.Context, _ *vaultpb.GetAuthorityRequest) (*vaultpb.AuthorityReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.AuthorityReply, error) {
+		return authorityToPB(s.vault.Authority.Present(ctx, c))
+	})
+}
+
+// ReplaceAuthority implements vaultpb.ClusterServer.
+func (s clusterServer) ReplaceAuthority(ctx context.Context, r *vaultpb.ReplaceAuthorityRequest) (*vaultpb.AuthorityReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.AuthorityReply, error) {
+		return authorityToPB(s.vault.Authority.Replace(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetReason()))
+	})
+}
+
+func authorityToPB(a fsm.Authority, index uint64, err error) (*vaultpb.AuthorityReply, error) {
+	if err != nil {
+		return nil, err
+	}
+	c, err := x509.ParseCertificate(a.Certificate)
+	if err != nil {
+		return nil, fmt.Errorf("the cluster's authority: %w", err)
+	}
+	return &vaultpb.AuthorityReply{
+		Certificate: a.Certificate, NotAfter: timestamppb.New(c.NotAfter), Key: string(a.Key), Since: a.Since, Vouched: uint32(len(a.Links)), Index: index, Outlived: a.Outlived != 0,
+	}, nil
+}
+
+// RevokeCertificate implements vaultpb.ClusterServer.
+func (s clusterServer) RevokeCertificate(ctx context.Context, r *vaultpb.RevokeCertificateRequest) (*vaultpb.OrderReply, error) {
+	if r.Serial != nil && r.GetSerial() == "" { // it does not mean all of them
+		return nil, kind.New(kind.InvalidArgument, "the serial number is empty; leave it out to revoke every certificate of the role and name", nil)
+	}
+	return s.order(ctx, r, fsm.RevokeCertificates{Role: fsm.Role(r.GetRole()), Name: r.GetName(), Serial: pki.SerialOf(r.GetSerial()), Reason: r.GetReason(), Except: pki.SerialOf(r.GetExcept())})
+}
+
+// ListCertificates implements vaultpb.ClusterServer.
+func (s clusterServer) ListCertificates(ctx context.Context, r *vaultpb.ListCertificatesRequest) (*vaultpb.ListCertificatesReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListCertificatesReply, error) {
+		p, err := s.vault.Members.Certificates(ctx, c, r.GetPageToken(), int(r.GetPageSize()))
+		return &vaultpb.ListCertificatesReply{Items: each(p.Certificates, certificateToPB), NextPageToken: p.Next, Index: p.Index}, err
+	})
+}
+
+// Seal implements vaultpb.ClusterServer.
+func (s clusterServer) Seal(ctx context.Context, r *vaultpb.SealRequest) (*vaultpb.OrderReply, error) {
+	return s.order(ctx, r, fsm.SealCluster{Reason: r.GetReason()})
+}
+
+// ConfirmClock implements vaultpb.ClusterServer.
+func (s clusterServer) ConfirmClock(ctx context.Context, r *vaultpb.ConfirmClockRequest) (*vaultpb.ConfirmClockReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ConfirmClockReply, error) {
+		done, err := s.vault.Control.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.ConfirmClock{Time: fsm.TimeOf(r.GetTime().AsTime()), Reason: r.GetReason()})
+		return &vaultpb.ConfirmClockReply{Time: stamp(s.vault.Control.State().Cluster().Kept.Time), Index: done.Index}, err
+	})
+}
+
+// ChangeNode implements vaultpb.ClusterServer.
+func (s clusterServer) ChangeNode(ctx context.Context, r *vaultpb.ChangeNodeRequest) (*vaultpb.ChangeNodeReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ChangeNodeReply, error) {
+		index, err := s.vault.Members.ChangeNode(ctx, c, fsm.RequestID(r.GetRequestId()), members.NodeChange{
+			Node: fsm.NodeID(r.GetNode()), Action: nodeActions[r.GetAction()], Reason: r.GetReason(), WithoutReceipts: r.GetWithoutReceipts(), Stolen: r.GetStolen(), KeepTokens: r.GetKeepTokens(),
+		})
+		return &vaultpb.ChangeNodeReply{Node: r.GetNode(), Index: index}, err
+	})
+}
+
+// RaiseFeatureLevel implements vaultpb.ClusterServer.
+func (s clusterServer) RaiseFeatureLevel(ctx context.Context, r *vaultpb.RaiseFeatureLevelRequest) (*vaultpb.RaiseFeatureLevelReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.RaiseFeatureLevelReply, error) {
+		level, index, err := s.vault.Members.RaiseFeatureLevel(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetLevel())
+		return &vaultpb.RaiseFeatureLevelReply{FeatureLevel: level, Index: index}, err
+	})
+}

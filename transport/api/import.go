@@ -1,0 +1,51 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// CreateImportKey implements vaultpb.KeysServer.
+func (s keysServer) CreateImportKey(ctx context.Context, r *vaultpb.CreateImportKeyRequest) (*vaultpb.ImportKeyReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ImportKeyReply, error) {
+		form, err := hsm.ParseForm(cmp.Or(r.GetForm(), string(hsm.FormRSA)))
+		if err != nil {
+			return nil, err
+		}
+		k, err := s.vault.Keys.CreateImportKey(ctx, c, fsm.KeyName(r.GetName()), hsm.Algorithm(r.GetAlgorithm()), form)
+		if err != nil {
+			return nil, err
+		}
+		return &vaultpb.ImportKeyReply{
+			Id: k.ID, Node: string(k.Node), Name: string(k.Name), Algorithm: string(k.Algorithm), Form: string(k.Form),
+			PublicKey: hsm.PublicKeyPEM(k.PublicKey), ExpiresAt: timestamppb.New(k.ExpiresAt), Index: k.Index,
+			Fingerprint: fsm.Fingerprint(sha256.Sum256(k.PublicKey)).String(),
+		}, nil
+	})
+}
+
+// ImportKey implements vaultpb.KeysServer.
+func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) (*vaultpb.KeyReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
+		if public := r.GetPublicKey(); len(public) != 0 {
+			if r.GetImportKey() != "" || len(r.GetWrapped()) != 0 || r.GetNextVersion() {
+				return nil, fmt.Errorf("%w: a key is imported by its public half or by wrapped material, not both", control.ErrInvalid)
+			}
+			return s.keyReply(s.vault.Keys.ImportPublic(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), public))
+		}
+		if k := r.GetKey(); r.GetNextVersion() {
+			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()), hsm.Algorithm(k.GetAlgorithm()), r.GetImportKey(), r.GetWrapped()))
+		}
+		return s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), r.GetImportKey(), r.GetWrapped()))
+	})
+}

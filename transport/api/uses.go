@@ -1,0 +1,96 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/usage"
+)
+
+// ListUses implements vaultpb.LogServer.
+func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*vaultpb.ListUsesReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListUsesReply, error) {
+		f, err := UseFilterFromPB(r)
+		if err != nil {
+			return nil, err
+		}
+		p, err := s.vault.Uses.List(ctx, c, f, r.GetPageToken(), int(r.GetPageSize()))
+		return &vaultpb.ListUsesReply{
+			Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB), NextPageToken: p.Next, Index: p.Index,
+			//lint:ignore SA1019 programs written against f15aee9 read it
+			Node: cmp.Or(r.GetNode(), s.node), //nolint:staticcheck // as above
+		}, err
+	})
+}
+
+// UseFilterFromPB is what a request asks for. The command line searches files of a usage log with it.
+func UseFilterFromPB(r *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
+	f := vault.UseFilter{Node: fsm.NodeID(r.GetNode()), Key: fsm.KeyName(r.GetKey()), Filter: usage.Filter{Principal: r.GetActor(), Actions: r.GetActions(), Reads: r.GetReads()}}
+	for into, t := range map[*time.Time]*timestamppb.Timestamp{&f.Since: r.GetSince(), &f.Until: r.GetUntil()} {
+		if t != nil && !t.IsValid() {
+			return f, fmt.Errorf("%w: since or until is not between the years 1 and 9999", control.ErrInvalid)
+		}
+		if t != nil {
+			*into = t.AsTime()
+		}
+	}
+	for _, name := range r.GetOutcomes() {
+		o, ok := usage.ParseOutcome(name)
+		if !ok {
+			return f, fmt.Errorf("%w: there is no result %.40q; there are done, not-verified, withheld and refused", control.ErrInvalid, name)
+		}
+		f.Outcomes = append(f.Outcomes, o)
+	}
+	return f, nil
+}
+
+func unansweredToPB(u vault.Unanswered) *vaultpb.UnansweredNode {
+	return &vaultpb.UnansweredNode{Node: string(u.Node), Error: u.Err.Error()}
+}
+
+func (s logServer) useToPB(e vault.Use) *vaultpb.Use {
+	return UseToPB(e, func(id string) fsm.KeyName { return s.vault.Uses.KeyName(id) })
+}
+
+// UseToPB is a record of a usage log as the API shows it. The command line shows files of that log with it.
+func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
+	missing := func(why string) *vaultpb.Use {
+		return &vaultpb.Use{Node: string(e.Node), Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Missing: e.Missing, Outcome: "not-recorded", Reason: why}
+	}
+	switch e.Kind {
+	case usage.KindGap:
+		return missing(fmt.Sprintf("%d uses until now, because the usage log or its disk was full", e.Missing))
+	case usage.KindCrash:
+		return missing("perhaps uses of the last half second before the node was killed, crashed or lost power")
+	case usage.KindLost:
+		return missing(fmt.Sprintf("all uses from %s until the node was killed, crashed or lost power, because the usage log or its disk was full; how many is not known", e.Since.Format(time.RFC3339)))
+	}
+	kind, key, id := "use", string(keyName(e.KeyID)), e.KeyID
+	switch e.Kind { // these have the name that the request gave
+	case usage.KindDoor:
+		kind, key, id = "request", e.KeyID, ""
+	case usage.KindRead:
+		kind, key, id = "read", e.KeyID, ""
+	}
+	principal := fsm.Actor(e.Principal)
+	return &vaultpb.Use{
+		Node: string(e.Node), Kind: kind,
+		Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Index: e.Index, Key: key, KeyId: id,
+		Version: e.Version, Action: e.Action, Principal: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
+		RequestId: e.RequestID, Reason: e.Reason, Bytes: e.Bytes, Outcome: e.Outcome.String(), Withholds: e.Of, Missing: e.Missing,
+		//lint:ignore SA1019 programs written against f15aee9 read these
+		Operation: strings.TrimPrefix(e.Action, "key."), Serial: e.Credential, //nolint:staticcheck // as above
+		//lint:ignore SA1019 likewise
+		Role: string(principal.Role()), Name: principal.Name(), //nolint:staticcheck // as above
+	}
+}

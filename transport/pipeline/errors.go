@@ -1,0 +1,132 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/oidc"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/usage"
+)
+
+// kindOf a refusal of the state machine, which calls it by the same words.
+func kindOf(c fsm.Code) kind.Kind {
+	if c == fsm.CodeVersionConflict {
+		return kind.Conflict
+	}
+	return kind.Kind(strings.ToUpper(strings.ReplaceAll(c.String(), " ", "_")))
+}
+
+// sentinels maps errors, most specific first.
+var sentinels = []struct {
+	err  error
+	kind kind.Kind
+}{
+	{policy.ErrUnauthenticated, kind.Unauthenticated},
+	{policy.ErrDenied, kind.Denied},
+	{policy.ErrReconnect, kind.Unavailable}, // this connection ends
+	{control.ErrToken, kind.Denied},
+	{control.ErrShare, kind.Denied},
+	{ceremony.ErrSignature, kind.Denied},
+	{control.ErrNotVerified, kind.NotVerified},
+	{hsm.ErrVerify, kind.NotVerified},
+	{control.ErrInvalid, kind.InvalidArgument},
+	{hsm.ErrInput, kind.InvalidArgument},
+	{guard.ErrWrongKey, kind.InvalidArgument},
+	{guard.ErrNotFound, kind.NotFound},
+	{control.ErrNoCeremony, kind.NotFound},
+	{guard.ErrNeedsApproval, kind.NeedsApproval},
+	{guard.ErrKeyState, kind.KeyState},
+	{control.ErrImportKeys, kind.Unavailable}, // whatever the other nodes said: a place comes back by itself
+	{control.ErrNotEnrolled, kind.Sealed},     // it waits for custodians, and another node does it now
+	{hsm.ErrSealed, kind.Sealed},
+	{hsm.ErrLost, kind.Sealed},
+	{hsm.ErrUnsupported, kind.Unsupported},
+	{control.ErrUninitialised, kind.Uninitialised},
+	{control.ErrCeremony, kind.Ceremony},
+	{control.ErrDisk, kind.Limit},
+	{oidc.ErrProvider, kind.Unavailable}, // another node may reach it
+	{guard.ErrNoLease, kind.Unavailable},
+	{guard.ErrNotForwarded, kind.Unavailable},
+	{guard.ErrFenced, kind.Unavailable},
+	{guard.ErrUnavailable, kind.Unavailable},
+	{usage.ErrFull, kind.Unavailable},   // this node's; another one may have room
+	{usage.ErrClosed, kind.Unavailable}, // this node is stopping, or its disk failed
+	{control.ErrBehind, kind.Unavailable},
+	{control.ErrUnavailable, kind.Unavailable},
+	{control.ErrNotMember, kind.Unavailable},
+	{control.ErrClock, kind.Unavailable}, // another node may lead by then
+	{control.ErrNotLeader, kind.Unavailable},
+	{control.ErrOutcomeUnknown, kind.Unavailable},
+	{hsm.ErrHandle, kind.Unavailable}, // the device keeps dropping keys; another node's may not
+	{hsm.ErrDevice, kind.Unavailable}, // this node's; another one's may do it
+	{hsm.ErrClosed, kind.Unavailable}, // this node is stopping; another one may answer
+	{context.DeadlineExceeded, kind.Deadline},
+	{context.Canceled, kind.Deadline},
+}
+
+// explain is the error table: every error of the layers below becomes one of package kind here and nowhere else. What is not in the table is
+// a defect: its text goes to the log and not to the caller.
+func (d *door) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // it has its kind: ours, gRPC's own, or one in the words of grpc.health.v1
+		return err
+	}
+	meta := map[string]string{kind.MetaNode: d.node}
+	var pending *control.PendingError
+	var refused *control.Refused
+	switch {
+	case errors.As(err, &pending):
+		meta[kind.MetaIndex] = strconv.FormatUint(pending.Index, 10)
+		var nodes []string
+		for _, node := range pending.Pending {
+			nodes = append(nodes, string(node))
+		}
+		meta[kind.MetaPending] = strings.Join(nodes, ",")
+		for _, g := range pending.Graces {
+			meta[kind.MetaUntil] = max(meta[kind.MetaUntil], g.Until.Time().UTC().Format(time.RFC3339))
+			meta[kind.MetaTry] = "bring that node back, or wait: it completes by itself, and conclave status shows it until then"
+		}
+		return kind.New(kind.BarrierPending, err.Error(), meta)
+	case errors.As(err, &refused):
+		if refused.Request != "" {
+			meta[kind.MetaRequest] = refused.Request
+		}
+		if k := kindOf(refused.Code); k.Known() {
+			return kind.New(k, err.Error(), meta)
+		}
+	}
+	switch {
+	case errors.Is(err, policy.ErrNotUser):
+		meta[kind.MetaTry] = "conclave why ACTION KEY, or ask an administrator: grants and the label users say who may use a key"
+	case errors.Is(err, control.ErrNotEnrolled):
+		meta[kind.MetaTry] = "another node: --addr HOST:PORT, or CONCLAVE_ADDR"
+	case errors.Is(err, policy.ErrRole):
+		meta[kind.MetaTry] = "ask an administrator"
+	}
+	for _, row := range sentinels {
+		if errors.Is(err, row.err) {
+			return kind.New(row.kind, err.Error(), meta)
+		}
+	}
+	d.log.Error("a call failed for a reason that callers are not shown", "err", err)
+	return d.failed()
+}
+
+// failed is all that callers learn of a defect.
+func (d *door) failed() error {
+	return kind.New(kind.Internal, "node "+d.node+" failed; its log says why", map[string]string{kind.MetaNode: d.node})
+}

@@ -1,0 +1,171 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"runtime"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/encoding/proto"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/transport/traces"
+	"github.com/conclave-vault/conclave/vault"
+)
+
+// Config of a Pipeline; every field is needed unless it says otherwise.
+type Config struct {
+	Node     string
+	Vault    *vault.Vault
+	Listener net.Listener
+	// Certificate returns the node's present certificate. It is called for each connection.
+	Certificate func() *tls.Certificate
+	Logger      *slog.Logger
+	// Capacity is how many cores' worth of work clients get, together; 0: three quarters of the machine's.
+	Capacity float64
+	// Metrics gets the pipeline's numbers.
+	Metrics *prometheus.Registry
+	// Tracer gets the spans of calls, and whoever opened it closes it; nil: tracing is off.
+	Tracer *traces.Tracer
+	// Unary and Stream stand around every gRPC call, outside of all that the pipeline does. Only tests set them, to make a node misbehave.
+	Unary  []grpc.UnaryServerInterceptor
+	Stream []grpc.StreamServerInterceptor
+}
+
+// Pipeline is what every request passes, whichever protocol it comes by.
+type Pipeline struct {
+	cfg       Config
+	api       API
+	health    healthpb.HealthServer
+	protocols []Protocol
+	within    inside
+	inFlight  *inFlight
+	rates     *rates
+	door      *door
+	refusals  *refusal.Log // of connections
+}
+
+// New makes a pipeline; it starts nothing. It panics if an RPC has no row in api.Methods.
+func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
+	s, control := &Pipeline{cfg: cfg, api: api, health: health}, cfg.Vault.Control
+	s.door = &door{
+		node: cfg.Node, methods: maps.Clone(healthMethods), awaitIndex: control.AwaitIndex, current: control.Current, known: control.Known,
+		record: cfg.Vault.Uses.Log(), log: cfg.Logger, denials: refusal.NewRequests(cfg.Logger, "api"), bind: cfg.Vault.Members.Bind,
+	}
+	maps.Copy(s.door.methods, api.Methods)
+	s.refusals = refusal.New(cfg.Logger, "api")
+	s.refusals.Also = func(remote net.Addr, purpose string, err error) {
+		if !errors.Is(err, errHungUp) {
+			s.door.record.RefuseConnection("api", remote, purpose, err)
+		}
+	}
+	s.inFlight = newInFlight(cfg.Node, s.refusals, control.Known)
+	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, defaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
+	s.within = inside{s, make(map[string]insideMethod)}
+	api.Register(s.within)
+	for name := range s.within.methods {
+		if _, ok := api.Methods[name]; !ok {
+			panic("pipeline: the table of methods has no row for " + name)
+		}
+	}
+	s.door.observer = newObserver(cfg, s.within, s.refusals)
+	return s
+}
+
+// Client returns a connection to the API of this node, for a protocol to use inside Run.
+func (s *Pipeline) Client() grpc.ClientConnInterface { return s.within }
+
+// Explain turns an error of the layers below into one of package kind, which a caller may read.
+func (s *Pipeline) Explain(err error) error { return s.door.explain(err) }
+
+// Refused counts the requests that were refused for the caller's identity or rights, or for a key's state or budget.
+func (s *Pipeline) Refused() uint64 { return s.door.refused.Load() }
+
+// Serve serves gRPC and the accepted protocols until ctx ends, then lets calls under way finish for a moment.
+func (s *Pipeline) Serve(ctx context.Context) error {
+	defer s.refusals.Close()
+	defer s.door.denials.Close()
+	control := s.cfg.Vault.Control
+	p := newPort(s.cfg.Listener, s.refusals, control.Known, s.inFlight.busy)
+	all, ctx := errgroup.WithContext(ctx)
+	all.Go(func() error {
+		for at, err := control.NextRestriction(ctx, 0); err == nil; at, err = control.NextRestriction(ctx, at) {
+			p.expel()
+		}
+		return nil
+	})
+	var alpn []string
+	others := map[string]*handover{}
+	for _, protocol := range s.protocols {
+		l := newHandover(protocol.Name, cmp.Or(protocol.Listener, s.cfg.Listener).Addr())
+		for _, name := range protocol.ALPN {
+			if others[name] = l; name != "" {
+				alpn = append(alpn, name)
+			}
+		}
+		if protocol.Listener != nil {
+			all.Go(func() error { return s.greeter(nil, map[string]*handover{"": l}).greetAt(ctx, p, protocol.Listener) })
+		}
+		all.Go(func() error {
+			defer l.close()
+			return protocol.Serve(ctx, l)
+		})
+	}
+	// gRPC comes last, because browsers and curl offer HTTP/2 too.
+	rpc := s.newGRPC(s.greeter(append(alpn, protocolGRPC), others))
+	all.Go(func() error {
+		if err := rpc.Serve(p); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+	all.Go(func() error {
+		<-ctx.Done()
+		defer time.AfterFunc(stopTimeout, rpc.Stop).Stop()
+		rpc.GracefulStop()
+		return nil
+	})
+	if err := all.Wait(); err != nil {
+		return fmt.Errorf("serving clients: %w", err)
+	}
+	return nil
+}
+
+func (s *Pipeline) greeter(alpn []string, others map[string]*handover) greeter {
+	config, control := serverTLS(s.cfg.Certificate, alpn), s.cfg.Vault.Control
+	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, control.Clock.Known}
+}
+
+// newGRPC makes grpc-go's own server: behind net/http a call would cost more than twice as much.
+func (s *Pipeline) newGRPC(g greeter) *grpc.Server {
+	rpc := grpc.NewServer(
+		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2(proto.Name), newBacklog(maxUnsent)}),
+		grpc.Creds(g),
+		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(MaxReply), grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window),
+		grpc.InTapHandle(s.tap), grpc.NumStreamWorkers(streamWorkers),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout, Time: probeTime, Timeout: probeTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),
+		grpc.ChainUnaryInterceptor(address), grpc.ChainUnaryInterceptor(s.cfg.Unary...), grpc.ChainUnaryInterceptor(s.unary),
+		grpc.ChainStreamInterceptor(s.cfg.Stream...), grpc.ChainStreamInterceptor(s.stream),
+		// Stop returns when no call runs any more: the token that calls use is closed after it.
+		grpc.WaitForHandlers(true),
+	)
+	healthpb.RegisterHealthServer(rpc, s.health)
+	s.api.Register(rpc)
+	return rpc
+}

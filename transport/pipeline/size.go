@@ -1,0 +1,69 @@
+package pipeline
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/conclave-vault/conclave/transport/kind"
+)
+
+// An empty item of a list takes two bytes on the wire, and a hundred in memory. So the fields of a request are counted before it is decoded.
+
+var errTooManyFields = kind.New(kind.Limit, fmt.Sprintf("the request has more than %d fields and items of lists; make several", maxFields), nil)
+
+// Unmarshal implements encoding.CodecV2.
+func (c codec) Unmarshal(data mem.BufferSlice, into any) error {
+	m, ok := into.(proto.Message)
+	if !ok || data.Len() <= 2*maxFields {
+		return c.CodecV2.Unmarshal(data, into)
+	}
+	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer whole.Free()
+	if fieldsLeft(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxFields) < 0 {
+		return errTooManyFields
+	}
+	return proto.Unmarshal(whole.ReadOnlyData(), m)
+}
+
+// fieldsLeft takes the fields of a message, and of the messages in it, from a budget. It stops below zero, and at bytes that the decoder will refuse.
+func fieldsLeft(wire []byte, of protoreflect.MessageDescriptor, budget int) int {
+	for ; len(wire) > 0 && budget >= 0; budget-- {
+		number, form, n := protowire.ConsumeTag(wire)
+		if n < 0 {
+			break
+		}
+		if form == protowire.StartGroupType { // the API has none, and they nest without a length
+			return -1
+		}
+		size := protowire.ConsumeFieldValue(number, form, wire[n:])
+		if size < 0 {
+			break
+		}
+		if f := of.Fields().ByNumber(number); f != nil && f.Message() != nil && form == protowire.BytesType {
+			inner, _ := protowire.ConsumeBytes(wire[n:])
+			budget = fieldsLeft(inner, f.Message(), budget)
+		}
+		wire = wire[n+size:]
+	}
+	return budget
+}
+
+// readBody reads a request's JSON within both limits, and leaves it for the handler. Commas in texts are counted too, so there is room for those.
+func readBody(w http.ResponseWriter, r *http.Request) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	if err != nil {
+		return kind.New(kind.InvalidArgument, err.Error(), nil)
+	}
+	if bytes.Count(body, []byte(",")) > 2*maxFields {
+		return errTooManyFields
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return nil
+}
