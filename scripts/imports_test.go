@@ -66,8 +66,8 @@ func isProtocol(pkg string) bool {
 		"pipeline", "api", "client", "vaultpb", "kind", "advice", "incident", "rosters", "metrics", "traces", "transporttest")
 }
 
-// formats are the packages of vault that a protocol may use, because it only parses and verifies with them.
-var formats = []string{"vault/ceremony", "vault/oidc", "vault/pki", "vault/proof"}
+// formats are the packages of vault that a protocol may use, because it only parses, verifies and looks up tables with them.
+var formats = []string{"vault/ceremony", "vault/keyops", "vault/oidc", "vault/pki", "vault/proof"}
 
 // brokenRule returns the rule that forbids pkg to import to; empty if none does.
 func brokenRule(pkg, to string) string {

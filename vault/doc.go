@@ -21,8 +21,8 @@
 //	Backups   backup.go: the cluster in a file of vault/backup
 //	          budget.go: the cluster's side of use budgets; schedule.go: what is due, and destruction
 //
-// Invariants: only the replicated state answers "allowed"; keys are used only through vault/guard; a secret that
-// passes through here is wiped by whoever made it.
+// Invariants: only the replicated state answers "allowed"; keys are used only through vault/guard, for the operations that
+// vault/keyops lists; a secret that passes through here is wiped by whoever made it.
 //
 // Goroutines: New starts none; Run owns them all and returns when they have ended. react is called by one of them, with each new state, and never blocks.
 package vault

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keydates"
+	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 const (
@@ -151,19 +151,16 @@ type use struct {
 	Holders []*vaultpb.Holder
 }
 
-// usesOf are the actions that a key of this kind has at all.
+// usesOf are the actions that a key's page shows. For an issuer that is only its main one.
 func usesOf(k *vaultpb.Key) []fsm.Action {
-	if k.GetIssues() != "" {
-		return []fsm.Action{fsm.OpIssue}
+	switch ops := keyops.Of(k.GetAlgorithm(), k.GetIssues()); {
+	case k.GetIssues() != "":
+		return []fsm.Action{ops.Main}
+	case k.GetExportable() == "yes":
+		return append(slices.Clone(ops.All), fsm.OpExport)
+	default:
+		return ops.All
 	}
-	all := map[hsm.Family][]fsm.Action{
-		hsm.FamilyCipher: {fsm.OpEncrypt, fsm.OpDecrypt, fsm.OpDataKey, fsm.OpRewrap}, hsm.FamilyMAC: {fsm.OpMAC, fsm.OpVerifyMAC}, hsm.FamilySign: {fsm.OpSign, fsm.OpVerify},
-		hsm.FamilyDecrypt: {fsm.OpEncryptPublic, fsm.OpDecrypt}, hsm.FamilyAgree: {fsm.OpDerive}, hsm.FamilyDecapsulate: {fsm.OpEncapsulate, fsm.OpDecapsulate},
-	}[hsm.Algorithm(k.GetAlgorithm()).Family()]
-	if k.GetExportable() == "yes" {
-		all = append(all, fsm.OpExport)
-	}
-	return all
 }
 
 func keyPage(v *visit) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
+	"github.com/conclave-vault/conclave/vault/keyops"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/usage"
 )
@@ -323,7 +324,7 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if !found {
 		return Selected{}, fmt.Errorf("%w: there is no key %q", ErrNotFound, req.Name)
 	}
-	if !fits(req.Op, hsm.Algorithm(k.Algorithm).Family()) {
+	if !keyops.Fits(req.Op, k.Algorithm) {
 		return Selected{}, fmt.Errorf("%w: %s with a key for %s", ErrWrongKey, req.Op.Verb(), k.Algorithm)
 	}
 	v, found := version(k, req.Version)
@@ -353,18 +354,6 @@ func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {
 		kind = ErrWrongKey
 	}
 	return fmt.Errorf("%w: %s version %d: %s", kind, k.Name, v.Version, p.Message)
-}
-
-// families says with which keys an action can be done; with any, if it is not here.
-var families = map[fsm.Action][]hsm.Family{
-	fsm.OpEncrypt: {hsm.FamilyCipher}, fsm.OpDataKey: {hsm.FamilyCipher}, fsm.OpRewrap: {hsm.FamilyCipher}, fsm.OpDecrypt: {hsm.FamilyCipher, hsm.FamilyDecrypt},
-	fsm.OpEncryptPublic: {hsm.FamilyDecrypt}, fsm.OpDerive: {hsm.FamilyAgree}, fsm.OpEncapsulate: {hsm.FamilyDecapsulate}, fsm.OpDecapsulate: {hsm.FamilyDecapsulate},
-	fsm.OpSign: {hsm.FamilySign}, fsm.OpVerify: {hsm.FamilySign}, fsm.OpMAC: {hsm.FamilyMAC}, fsm.OpVerifyMAC: {hsm.FamilyMAC},
-}
-
-func fits(a fsm.Action, f hsm.Family) bool {
-	can, limited := families[a]
-	return !limited || slices.Contains(can, f)
 }
 
 // Wrapped puts a catalog version into the form that tokens take, with its whole binding.

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 func lockdownCommand(e *Env) *cobra.Command {
@@ -430,10 +431,7 @@ func (in *incident) survey(ctx context.Context, back trial) object {
 	if len(uses.GetUnanswered()) > 0 { // people keep the record, but not the warnings
 		record = record.with("uses_missing", message(uses.ProtoReflect()).get("unanswered"))
 	}
-	action := cmp.Or(map[hsm.Family]string{hsm.FamilySign: "sign", hsm.FamilyMAC: "mac", hsm.FamilyAgree: "derive", hsm.FamilyDecapsulate: "decapsulate"}[hsm.Algorithm(in.key.GetAlgorithm()).Family()], "decrypt")
-	if in.key.GetIssues() != "" {
-		action = "issue"
-	}
+	action := cmp.Or(keyops.Of(in.key.GetAlgorithm(), in.key.GetIssues()).Main, fsm.OpDecrypt).Verb()
 	holders, err := in.client.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: action, Path: name})
 	part("can", "who can "+action, holderTable, holders, err)
 	return record

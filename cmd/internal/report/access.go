@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 // keyDeeds is what can be granted on keys, each under the name that grants have for it.
@@ -31,39 +32,31 @@ var keyDeeds = func() (all []*fsm.Deed) {
 // notOnAKey is done before there is a key, or to many at once.
 var notOnAKey = []fsm.Action{"key.create", "key.import", "key.lockdown", "key.lift-lockdown"}
 
-// ofIssuers is done only with keys that issue.
-var ofIssuers = []fsm.Action{
-	fsm.OpIssue, fsm.OpIssueCA, fsm.ActionOf(fsm.SetIssuer{}), fsm.ActionOf(fsm.SetTemplate{}), fsm.ActionOf(fsm.DeleteTemplate{}), fsm.ActionOf(fsm.RevokeIssued{}),
-}
-
-// usesOfFamily is what keys are used for.
-var usesOfFamily = map[hsm.Family][]fsm.Action{
-	hsm.FamilyCipher:      {fsm.OpEncrypt, fsm.OpDecrypt, fsm.OpRewrap, fsm.OpDataKey},
-	hsm.FamilyMAC:         {fsm.OpMAC, fsm.OpVerifyMAC},
-	hsm.FamilySign:        {fsm.OpSign, fsm.OpVerify},
-	hsm.FamilyDecrypt:     {fsm.OpEncrypt, fsm.OpDecrypt},
-	hsm.FamilyAgree:       {fsm.OpDerive},
-	hsm.FamilyDecapsulate: {fsm.OpEncapsulate, fsm.OpDecapsulate},
+// managesIssuers is done only to keys that issue.
+var managesIssuers = []fsm.Action{
+	fsm.ActionOf(fsm.SetIssuer{}), fsm.ActionOf(fsm.SetTemplate{}), fsm.ActionOf(fsm.DeleteTemplate{}), fsm.ActionOf(fsm.RevokeIssued{}),
 }
 
 func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).Family() }
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
 
+func operations(k *vaultpb.Key) keyops.Set { return keyops.Of(k.GetAlgorithm(), k.GetIssues()) }
+
 // fits reports whether an action can be done with a key. Of an algorithm that this program does not know, every use may.
 func fits(d *fsm.Deed, k *vaultpb.Key) bool {
-	uses, known := usesOfFamily[family(k)]
-	if k.GetIssues() != "" {
-		uses = []fsm.Action{fsm.OpIssue, fsm.OpIssueCA, fsm.OpVerify}
-	} else if slices.Contains(ofIssuers, d.Action) {
-		return false
+	switch {
+	case !isUse(d):
+		return !slices.Contains(notOnAKey, d.Action) && (k.GetIssues() != "" || !slices.Contains(managesIssuers, d.Action))
+	case family(k) == hsm.FamilyUnknown:
+		return k.GetIssues() != "" || d.Action != fsm.OpIssue && d.Action != fsm.OpIssueCA
 	}
-	return !slices.Contains(notOnAKey, d.Action) && (!isUse(d) || !known || slices.Contains(uses, d.Action))
+	return operations(k).Granted(d.Action) != ""
 }
 
 // logged reports whether an action uses the private or secret half, so that the usage logs have it each time.
 func logged(d *fsm.Deed, k *vaultpb.Key) bool {
-	return isUse(d) && d.Has(fsm.NeedsMaster) && (d.Action != fsm.OpEncrypt || family(k) != hsm.FamilyDecrypt)
+	return isUse(d) && cmp.Or(operations(k).Granted(d.Action), d.Action).Deed().Has(fsm.NeedsMaster)
 }
 
 // right is one way by which somebody can do something with a key, or could but for a deny.

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyops"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -249,7 +250,8 @@ func (p *planner) succeed(ctx context.Context, k *vaultpb.Key, m *move) error {
 func (p *planner) rulesAnew(k *vaultpb.Key, m *move) (denies, grants []string) {
 	reaching := p.grantsOn(m.NewName, m.Class)
 	for _, g := range p.grantsOn(m.Name, m.Class) {
-		for _, old := range usesOfFamily[family(k)] {
+		for _, op := range keyops.Of(k.GetAlgorithm(), "").All {
+			old := op.Granted()
 			next := becomes[old]
 			if next == "" || !g.Names(old.Deed()) || len(g.Context) > 0 || slices.ContainsFunc(reaching, func(o grant) bool { // only ciphers have a context
 				return o.Who == g.Who && o.Deny == g.Deny && o.Conditions() == g.Conditions() && o.Names(next.Deed())
