@@ -71,6 +71,19 @@ func targetOf(c ChangeKey, v KeyVersion) (KeyState, bool) {
 	}
 }
 
+// After returns the state to which an action leads from s, or StateUnknown if the action is refused. It is for clients, which
+// know a version's state but not its history: it assumes a version without a suspension beside its state, and cannot tell
+// where a cancelled destruction returns to.
+func (s KeyState) After(action Action) KeyState {
+	if to, ok := targetOf(ChangeKey{Action: action}, KeyVersion{State: s}); ok {
+		return to
+	}
+	return StateUnknown
+}
+
+// Accepts reports whether an action applies to a version in state s, under the assumptions of After.
+func (s KeyState) Accepts(action Action) bool { return s.After(action) != StateUnknown }
+
 // revokedAs maps KMIP's revocation reason to NIST's state: a compromise compromises, everything else deactivates.
 func revokedAs(reason string) Action {
 	if r, err := ParseRevocation(reason); err == nil && r.Compromises() {

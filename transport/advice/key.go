@@ -50,7 +50,7 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		return "", err
 	}
 	k, version := reply.GetKey(), req.GetVersion()
-	stops := versionsIn(k, version, "pre-active", "active", "suspended", "deactivated")
+	stops := versionsIn(k, version, func(s fsm.KeyState) bool { return s.After(fsm.ActionCompromise) == fsm.StateCompromised })
 	if len(stops) == 0 {
 		return Unrecognised(k, version), nil
 	}
@@ -72,10 +72,10 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName(), Unrecognised(k, version))), nil
 }
 
-// versionsIn lists the numbers of a key's versions that are in one of some states; of one version only, unless that is 0.
-func versionsIn(k *vaultpb.Key, version uint32, states ...string) (numbers []string) {
+// versionsIn lists the numbers of a key's versions whose state matches; of one version only, unless that is 0.
+func versionsIn(k *vaultpb.Key, version uint32, matches func(fsm.KeyState) bool) (numbers []string) {
 	for _, v := range k.GetVersions() {
-		if (version == 0 || v.GetVersion() == version) && slices.Contains(states, v.GetState()) {
+		if (version == 0 || v.GetVersion() == version) && matches(fsm.StateNamed(v.GetState())) {
 			numbers = append(numbers, fmt.Sprint(v.GetVersion()))
 		}
 	}
@@ -84,11 +84,8 @@ func versionsIn(k *vaultpb.Key, version uint32, states ...string) (numbers []str
 
 // Unrecognised says of which versions the cluster would not know a copy if their theft were reported now; empty if there is none. Version 0: of the whole key.
 func Unrecognised(k *vaultpb.Key, version uint32) string {
-	states := []string{"destroyed"}
-	if !hsm.Algorithm(k.GetAlgorithm()).Asymmetric() { // a pair keeps its public half until the end
-		states = append(states, "destroying")
-	}
-	gone := versionsIn(k, version, states...)
+	pair := hsm.Algorithm(k.GetAlgorithm()).Asymmetric() // it keeps its public key until the end
+	gone := versionsIn(k, version, func(s fsm.KeyState) bool { return s == fsm.StateDestroyed || s == fsm.StateDestroying && !pair })
 	if len(gone) == 0 {
 		return ""
 	}

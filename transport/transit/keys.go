@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -41,16 +42,16 @@ func labelled(k *vaultpb.Key, name string) bool {
 	return slices.ContainsFunc(k.GetLabels(), func(l *vaultpb.Label) bool { return l.GetName() == name && l.GetValue() == "true" })
 }
 
+func stateOf(v *vaultpb.KeyVersion) fsm.KeyState { return fsm.StateNamed(v.GetState()) }
+
 // What a version's state means to Vault's clients.
-func doomed(v *vaultpb.KeyVersion) bool { return strings.HasPrefix(v.GetState(), "destroy") }
-func ended(v *vaultpb.KeyVersion) bool {
-	return v.GetState() == "deactivated" || v.GetState() == "compromised" || doomed(v)
-}
+func doomed(v *vaultpb.KeyVersion) bool   { return stateOf(v).Doomed() }
+func ended(v *vaultpb.KeyVersion) bool    { return stateOf(v).Ended() }
 func below(v *vaultpb.KeyVersion) bool    { return v.GetSuspendedFor() == retired || doomed(v) }
-func useless(v *vaultpb.KeyVersion) bool  { return below(v) || v.GetState() == "compromised" }
+func useless(v *vaultpb.KeyVersion) bool  { return below(v) || stateOf(v) == fsm.StateCompromised }
 func byOthers(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() != "" && !below(v) }
 func stopped(v *vaultpb.KeyVersion) bool {
-	return v.GetState() != "active" && v.GetState() != "deactivated" || v.GetSuspendedFor() != ""
+	return !stateOf(v).Accepts(fsm.ActionSuspend) || v.GetSuspendedFor() != ""
 }
 
 // after is the first version after those at the beginning that are so; none if the first one is not.
@@ -102,7 +103,7 @@ func (r catalog) describe(ctx context.Context, k *vaultpb.Key, err error) (any, 
 			}
 		}
 	}
-	if k.GetState() != "active" || k.GetLockdown() != "" || k.GetHeld() {
+	if fsm.StateNamed(k.GetState()) != fsm.StateActive || k.GetLockdown() != "" || k.GetHeld() {
 		r.warn("key %s cannot be used as it is: see conclave key get", k.GetName())
 	}
 	return object{
@@ -338,7 +339,9 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 		r.refuse("a least version cannot be above the latest one, which is %d", k.GetPrimaryVersion())
 	case encrypts != 0 && encrypts < after(k, ended, 0):
 		r.refuse("versions below %d are deactivated, and never encrypt again: min_encryption_version only rises", after(k, ended, 0))
-	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetVersion() < encrypts && v.GetState() == "pre-active" }):
+	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
+		return v.GetVersion() < encrypts && stateOf(v).Accepts(fsm.ActionActivate)
+	}):
 		r.refuse("a version below %d is not active yet, and would encrypt then: destroy it first", encrypts)
 	case moves && decrypts < after(k, doomed, 0):
 		r.refuse("versions below %d were trimmed", after(k, doomed, 0))
@@ -363,7 +366,7 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 	}
 	if err == nil { // last, because it cannot be taken back
 		k, err = r.change(ctx, k, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, "superseded", func(v *vaultpb.KeyVersion) bool {
-			return v.GetVersion() < encrypts && (v.GetState() == "active" || v.GetState() == "suspended")
+			return v.GetVersion() < encrypts && stateOf(v).After(fsm.ActionDeactivate) == fsm.StateDeactivated
 		})
 	}
 	if err != nil {
@@ -412,7 +415,7 @@ func (r catalog) deleteKey(ctx context.Context) (any, error) {
 	case len(may.GetNeeds()) > 0:
 		return nil, kind.New(kind.Denied, "destroying this key needs "+strings.Join(may.GetNeeds(), "; "), map[string]string{kind.MetaTry: "conclave key destroy " + r.key()})
 	}
-	if slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetState() == "active" }) {
+	if slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return stateOf(v) == fsm.StateActive }) {
 		if _, err := r.order(ctx, 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND, "deleted"); err != nil {
 			return nil, err
 		}

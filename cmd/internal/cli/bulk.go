@@ -213,19 +213,21 @@ func (j job) skips(k *vaultpb.Key) string {
 		if k.GetPublicOnly() {
 			return "only its public half is here"
 		}
-		if state != "active" && (state == "suspended" || !slices.Contains(j.States, state)) {
+		if s := fsm.StateNamed(state); s != fsm.StateActive && (s == fsm.StateSuspended || !slices.Contains(j.States, state)) {
 			return "it is " + state + ", and a new version would put it into use"
 		}
 	case "suspend": // where a key may come into use without this order, the cluster's refusal must be seen
 		if some(func(v *vaultpb.KeyVersion) bool {
-			return v.GetState() == "active" || v.GetActivateAt() != nil || v.GetState() == "deactivated" && v.GetSuspendedFor() == ""
+			return v.GetActivateAt() != nil || fsm.StateNamed(v.GetState()).Accepts(fsm.ActionSuspend) && v.GetSuspendedFor() == ""
 		}) {
 			return ""
 		}
 		if some(func(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() == j.Reason }) {
 			return "it is suspended for this reason already"
 		}
-		if !some(func(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() != "" || v.GetState() == "pre-active" }) {
+		if !some(func(v *vaultpb.KeyVersion) bool {
+			return v.GetSuspendedFor() != "" || fsm.StateNamed(v.GetState()).Accepts(fsm.ActionActivate)
+		}) {
 			return "it is " + state
 		}
 	case "resume": // the cluster undoes the latest suspension

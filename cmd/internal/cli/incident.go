@@ -125,14 +125,18 @@ func (in *incident) run(ctx context.Context, name string, back trial) error {
 	if warning := advice.Unrecognised(in.key, 0); warning != "" {
 		in.env.say("%s", warning)
 	}
-	err = in.step(ctx, "suspend", in.has("active", "deactivated") && in.key.GetState() != "suspended", "key suspend "+name+" --reason TEXT", "Key "+name+" stops on every node; conclave key resume undoes it.",
+	inUse := in.has(func(s fsm.KeyState) bool { return s.Accepts(fsm.ActionSuspend) })
+	suspended := fsm.StateNamed(in.key.GetState()) == fsm.StateSuspended
+	err = in.step(ctx, "suspend", inUse && !suspended, "key suspend "+name+" --reason TEXT",
+		"Key "+name+" stops on every node; conclave key resume undoes it.",
 		in.change(ctx, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: in.reason}))
 	if err != nil {
 		return err
 	}
 	record := in.survey(ctx, back)
 	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
-	err = in.step(ctx, "record", in.has("pre-active", "active", "suspended", "deactivated"), "key revoke "+name+" --reason key-compromise", advice.Lasting(revoke), in.change(ctx, revoke))
+	unrecorded := in.has(func(s fsm.KeyState) bool { return s.After(fsm.ActionCompromise) == fsm.StateCompromised })
+	err = in.step(ctx, "record", unrecorded, "key revoke "+name+" --reason key-compromise", advice.Lasting(revoke), in.change(ctx, revoke))
 	if err == nil && !in.key.GetPublicOnly() {
 		err = in.step(ctx, "rotate", true, "key rotate "+name, "A new version of "+name+" takes over, for everybody who can use the key: deny the thief first.", func() (*vaultpb.KeyReply, error) {
 			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
@@ -356,8 +360,9 @@ func (in *incident) recordOf(ctx context.Context, serial, chain string) *vaultpb
 	return nil
 }
 
-func (in *incident) has(states ...string) bool {
-	return slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return slices.Contains(states, v.GetState()) })
+// has reports whether the state of any version matches.
+func (in *incident) has(matches func(fsm.KeyState) bool) bool {
+	return slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return matches(fsm.StateNamed(v.GetState())) })
 }
 
 // stepWait is how long a step that is committed waits for a lost node before the next one begins: a little more than a serving lease takes to run out.
