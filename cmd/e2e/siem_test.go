@@ -211,13 +211,16 @@ func TestAlerts(t *testing.T) {
 			if err := json.Unmarshal([]byte(o.out), &doc); err != nil {
 				return errors.New(o.String())
 			}
+			raised := len(doc.Alerts) > 0                                                                                         // notices are apart, and leave the exit code alone
 			doc.Alerts = slices.DeleteFunc(doc.Alerts, func(a struct{ Name, Node string }) bool { return a.Name == "disk-full" }) // of the machine that tests
-			if fmt.Sprint(doc.Alerts) != want || (o.code == 11) != strings.Contains(o.out, `"name"`) || o.code != 0 && o.code != 11 {
+			if fmt.Sprint(doc.Alerts) != want || (o.code == 11) != raised || o.code != 0 && o.code != 11 {
 				return errors.New(o.String())
 			}
 			return nil
 		})
 	}
+	shows(admin, "[]")
+	eventually(t, time.Minute, "the notice", func() error { return admin.run(t, "alerts").has("notice: backup-never") })
 	shows(admin, "[]")
 	admin.bash(t, `conclave pki issue --role user --name olga --out olga/
 		conclave group add officers olga

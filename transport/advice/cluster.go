@@ -17,116 +17,6 @@ const WarnBefore = 30 * 24 * time.Hour
 
 func date(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// detail describes a row of alert.Rules from the status, with the names that an alert must not have. It needs no waiting time,
-// and works with nodes of an older release.
-type detail struct {
-	condition string
-	lines     func(s *vaultpb.StatusReply, now time.Time) []string
-}
-
-func line(is bool, format string, args ...string) []string {
-	if !is {
-		return nil
-	}
-	values := make([]any, len(args)) // fmt takes no []string
-	for i, a := range args {
-		values[i] = a
-	}
-	return []string{fmt.Sprintf(format, values...)}
-}
-
-// perNode reports a trouble that each node describes itself.
-func perNode(trouble func(*vaultpb.NodeStatus) string, remedy string) func(*vaultpb.StatusReply, time.Time) []string {
-	return func(s *vaultpb.StatusReply, _ time.Time) (all []string) {
-		for _, n := range s.GetNodes() {
-			all = append(all, line(trouble(n) != "", "node %s: %s%s", n.GetId(), quote.Line(trouble(n)), remedy)...)
-		}
-		return all
-	}
-}
-
-var details = []detail{
-	{"master-missing", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		return line(s.GetRosterVersion() == 0,
-			"there is no master key yet, so no key can be made or used; custodians make it with: conclave ceremony generate")
-	}},
-	{"node-sealed", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		return line(s.GetRosterVersion() > 0 && len(sealedNodes(s)) > 0,
-			"sealed: %s; no key can be used there until custodians come: conclave ceremony unseal", strings.Join(sealedNodes(s), ", "))
-	}},
-	{"node-no-lease", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		return line(s.GetRosterVersion() > 0 && len(sealedNodes(s))+len(standing(s, "serving")) == 0, "no node uses keys now")
-	}},
-	{"node-drained", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		drained := append(standing(s, "drained"), standing(s, "draining")...)
-		return line(len(drained) > 0,
-			"taken out of service: %s; no key is used there until somebody says: conclave node undrain NODE", strings.Join(drained, ", "))
-	}},
-	{"administrator-ending", func(s *vaultpb.StatusReply, now time.Time) []string {
-		if s.GetAdministratorsUntil() == nil {
-			return []string{"no administrator's certificate is valid; custodians appoint an administrator with: conclave ceremony appoint"}
-		}
-		until := s.GetAdministratorsUntil().AsTime()
-		return line(until.Sub(now) < alert.AuthorityWithin,
-			"the last administrator's certificate ends on %s; its holder renews it with: conclave pki renew", date(until))
-	}},
-	{"keys-running-out", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		keys, names := s.GetKeys(), s.GetKeys()+s.GetDestroyedKeys()
-		return append(
-			line(alert.Scarce(keys, s.GetKeysLeft()), "the cluster has %s keys and room for %s more; "+
-				"destroy those that nobody needs any more: conclave key destroy", fmt.Sprint(keys), fmt.Sprint(s.GetKeysLeft())),
-			line(alert.Scarce(names, s.GetNamesLeft()), "%s names are taken by living and destroyed keys for ever, and %s are left; "+
-				"plan another cluster for further keys", fmt.Sprint(names), fmt.Sprint(s.GetNamesLeft()))...)
-	}},
-	{"keys-held", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		return line(s.GetHeldSince() != nil, "keys from before %s are held, because the cluster began epoch %s without its latest entries; "+
-			"release those that were not revoked: conclave key release", date(s.GetHeldSince().AsTime()), fmt.Sprint(s.GetEpoch()))
-	}},
-	{"restriction-unheard", func(s *vaultpb.StatusReply, _ time.Time) (all []string) {
-		for _, g := range s.GetMayDecrypt() {
-			all = append(all, fmt.Sprintf("%s, against restrictions that it has not heard of (%d); "+
-				"they are done when it is back, or then; see: conclave help classes", MayDecrypt(g), g.GetRestrictions()))
-		}
-		return all
-	}},
-	{alert.NodeGone, perNode((*vaultpb.NodeStatus).GetError, "")},
-	{"disk-full", perNode((*vaultpb.NodeStatus).GetDiskTrouble, "; free space or enlarge the disk")},
-	{"receiver-behind", perNode((*vaultpb.NodeStatus).GetSyslogTrouble, "; see: conclave help siem")},
-	{"usage-log-cut", perNode((*vaultpb.NodeStatus).GetAnchorTrouble, "; see: conclave help audit")},
-	{"usage-log-full", perNode(usageTrouble, "")},
-	{"master-rotation-unfinished", func(s *vaultpb.StatusReply, _ time.Time) []string { return RotationWarnings(s) }},
-	{"master-exposed", exposure},
-	{"drills-overdue", drillsOverdue},
-	{"restart-needs-custodians", restartTroubles},
-	{"node-restarted", restarts},
-	{"datacenter-needed", func(s *vaultpb.StatusReply, _ time.Time) []string { return DatacenterRisks(s) }},
-	{"roster-outdated", func(s *vaultpb.StatusReply, _ time.Time) []string {
-		return RosterRemarks(s.GetNodes(), s.GetRosterGone(), s.GetRosterVersion() > 0)
-	}},
-	{"backup-old", func(s *vaultpb.StatusReply, now time.Time) []string { return backupWarnings(s.GetNodes(), now) }},
-}
-
-func usageTrouble(n *vaultpb.NodeStatus) string {
-	const archive = "; set up or repair its archive (conclave help archive), or "
-	switch {
-	case n.GetUsageTrouble() == "":
-		return ""
-	case n.GetDiskTrouble() != "": // a larger log would be no help
-		return n.GetUsageTrouble() + archive + "free other space"
-	}
-	return n.GetUsageTrouble() + archive + "raise usage_log.max_mib"
-}
-
-// Warnings is what somebody should do something about, each with what to do; for people, and for monitoring.
-// A drained node is among them although it is a notice, because programs read it from the status's warnings.
-func Warnings(s *vaultpb.StatusReply, now time.Time) []string {
-	all := []string{}
-	for _, d := range details {
-		all = append(all, d.lines(s, now)...)
-	}
-	return all
-}
-
 // MayDecrypt says until when a node decrypts without a quorum.
 func MayDecrypt(g *vaultpb.Grace) string {
 	return fmt.Sprintf("%s may decrypt until %s", g.GetNode(), g.GetUntil().AsTime().Format(time.RFC3339))
@@ -152,7 +42,7 @@ func RotationStep(r *vaultpb.Rotation) string {
 
 // RotationWarnings say how far a rotation of the master is, and what holds it up; nothing when none is under way.
 func RotationWarnings(s *vaultpb.StatusReply) (all []string) {
-	if r := s.GetRotation(); r == nil || r.GetStep() == string(fsm.StepDone) {
+	if !rotating(s) {
 		return nil
 	}
 	for _, n := range s.GetNodes() {
@@ -161,45 +51,6 @@ func RotationWarnings(s *vaultpb.StatusReply) (all []string) {
 		}
 	}
 	return append([]string{RotationStep(s.GetRotation())}, all...)
-}
-
-func exposure(s *vaultpb.StatusReply, _ time.Time) (all []string) {
-	if exposure := s.GetMasterExposure(); exposure != "" {
-		remedy := "only a new master helps: conclave ceremony rotate-master"
-		if len(RotationWarnings(s)) > 0 {
-			remedy = "finish the rotation of the master, and then look again"
-		}
-		all = append(all, quote.Line(exposure)+"; "+remedy)
-	}
-	return all
-}
-
-func drillsOverdue(s *vaultpb.StatusReply, _ time.Time) (all []string) {
-	for _, d := range s.GetDrillsOverdue() {
-		all = append(all, fmt.Sprintf("custodian %s last showed the share on %s; it is time for: conclave ceremony drill --identity FILE", d.GetCustodian(), date(d.GetAt().AsTime())))
-	}
-	return all
-}
-
-func restartTroubles(s *vaultpb.StatusReply, _ time.Time) (all []string) {
-	for _, n := range s.GetNodes() {
-		switch why := quote.Line(n.GetRestartTrouble()); {
-		case why != "" && n.GetSealed():
-			all = append(all, fmt.Sprintf("node %s has not unsealed itself: %s", n.GetId(), why))
-		case why != "":
-			all = append(all, fmt.Sprintf("node %s would need custodians after a restart: %s; an unseal now mends that: conclave ceremony unseal", n.GetId(), why))
-		}
-	}
-	return all
-}
-
-func restarts(s *vaultpb.StatusReply, now time.Time) (all []string) {
-	for _, n := range s.GetNodes() {
-		if at := n.GetRestartedAt(); at != nil && now.Sub(at.AsTime()) < alert.RestartShown {
-			all = append(all, fmt.Sprintf("node %s restarted at %s and was unsealed by another; if nobody restarted it: conclave help machine-stolen", n.GetId(), at.AsTime().Format("15:04 MST")))
-		}
-	}
-	return all
 }
 
 // standing are the nodes that stand so.
@@ -225,11 +76,7 @@ func sealedNodes(s *vaultpb.StatusReply) []string {
 
 // DatacenterRisks says what the loss of a single datacenter would stop, and what helps. Nothing where all nodes are in one: nobody there expects to survive it.
 func DatacenterRisks(s *vaultpb.StatusReply) []string {
-	places := map[string]bool{}
-	for _, n := range s.GetNodes() {
-		places[n.GetDatacenter()] = true
-	}
-	if len(places) < 2 {
+	if !holds(alert.DatacenterNeeded, alert.Facts{Summary: summaryOf(s)}) {
 		return nil
 	}
 	var risks []string
@@ -270,23 +117,6 @@ func newestBackup(nodes []*vaultpb.NodeStatus) *vaultpb.NodeStatus {
 		}
 	}
 	return newest
-}
-
-func backupWarnings(nodes []*vaultpb.NodeStatus, now time.Time) (all []string) {
-	for _, n := range nodes {
-		if failed := n.GetBackup().GetError(); failed != "" {
-			all = append(all, fmt.Sprintf("the latest backup of node %s failed: %s", n.GetId(), failed))
-		}
-	}
-	newest := newestBackup(nodes)
-	switch b := newest.GetBackup(); {
-	case newest == nil:
-	case b.GetAt() == nil:
-		all = append(all, fmt.Sprintf("there is no backup yet; node %s makes one as soon as it can", newest.GetId()))
-	case alert.BackupOld(now.Sub(b.GetAt().AsTime()), b.GetEvery().AsDuration()):
-		all = append(all, "there should be a newer backup; the log of node "+newest.GetId()+" says why there is none")
-	}
-	return all
 }
 
 // BackupAge says how old the newest backup is that a node made by itself; "" if there is none.

@@ -34,8 +34,10 @@ func TestBackupsInStatus(t *testing.T) {
 		"first": {[]*vaultpb.NodeStatus{node("n1", 0, "")}, "warning: there is no backup yet; node n1 makes one as soon as it can\n"},
 	} {
 		var said strings.Builder
-		for _, w := range backupWarnings(is.nodes, now) {
-			said.WriteString("warning: " + w + "\n")
+		for _, c := range Conditions(&vaultpb.StatusReply{Nodes: is.nodes}, now) {
+			if strings.HasPrefix(c.Name, "backup-") {
+				said.WriteString("warning: " + strings.Join(c.Lines, "\n") + "\n")
+			}
 		}
 		if age := BackupAge(is.nodes, now); age != "" {
 			said.WriteString(age + "\n")

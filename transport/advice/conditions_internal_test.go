@@ -2,15 +2,71 @@ package advice
 
 import (
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
-	"github.com/conclave-vault/conclave/vault/alert"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-func TestEveryWarningIsARowOfTheTable(t *testing.T) {
-	for _, d := range details {
-		if !slices.ContainsFunc(alert.Rules, func(r alert.Rule) bool { return r.Name == d.condition }) {
-			t.Errorf("alert.Rules has no %s", d.condition)
+// TestEachWording changes one fact of a healthy status, and expects that condition alone.
+func TestEachWording(t *testing.T) {
+	type reply = *vaultpb.StatusReply
+	now := time.Date(2030, 1, 31, 12, 0, 0, 0, time.UTC)
+	in := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(d)) }
+	const day = 24 * time.Hour
+	healthy := func() reply {
+		return &vaultpb.StatusReply{RosterVersion: 1, AdministratorsUntil: in(30 * day), KeysLeft: 9, NamesLeft: 9, Nodes: []*vaultpb.NodeStatus{
+			{Id: "n1", InRoster: true, Standing: "serving", RestartedAt: in(-time.Hour),
+				Backup: &vaultpb.BackupStatus{Every: durationpb.New(day), At: in(-2 * day)}},
+			{Id: "n2", InRoster: true, Standing: "serving", Datacenter: "other"},
+		}}
+	}
+	if got := Conditions(healthy(), now); len(got) != 0 {
+		t.Fatalf("a status at every limit has %v", got)
+	}
+	cases := map[string]struct {
+		change func(reply)
+		says   string
+	}{
+		"master-missing":             {func(s reply) { s.RosterVersion = 0 }, "no master key yet"},
+		"node-sealed":                {func(s reply) { s.Nodes[1].Sealed = true }, "sealed: n2;"},
+		"node-no-lease":              {func(s reply) { s.Nodes[0].Standing, s.Nodes[1].Standing = "no lease", "no lease" }, "no node uses"},
+		"node-drained":               {func(s reply) { s.Nodes[1].Standing = "drained" }, "out of service: n2;"},
+		"administrator-renewal-due":  {func(s reply) { s.AdministratorsUntil = in(30*day - time.Second) }, "ends on 2030-03-02"},
+		"keys-running-out":           {func(s reply) { s.Keys = 36 }, "36 keys and room for 9"},
+		"keys-held":                  {func(s reply) { s.HeldSince = in(0) }, "before 2030-01-31"},
+		"restriction-unheard":        {func(s reply) { s.MayDecrypt = []*vaultpb.Grace{{Node: "n3"}} }, "n3 may decrypt"},
+		"node-gone":                  {func(s reply) { s.Nodes[1].Error = "silent" }, "node n2: silent"},
+		"disk-full":                  {func(s reply) { s.Nodes[1].DiskTrouble = "full" }, "node n2: full; free space"},
+		"receiver-behind":            {func(s reply) { s.Nodes[1].SyslogTrouble = "late" }, "node n2: late"},
+		"usage-log-cut":              {func(s reply) { s.Nodes[1].AnchorTrouble = "cut" }, "node n2: cut"},
+		"usage-log-full":             {func(s reply) { s.Nodes[1].UsageTrouble = "full" }, "raise usage_log.max_mib"},
+		"master-rotation-unfinished": {func(s reply) { s.Rotation = &vaultpb.Rotation{Step: "rewrap"} }, "are rewrapped"},
+		"master-exposed":             {func(s reply) { s.MasterExposure = "copied" }, "copied; only a new master"},
+		"drills-overdue":             {func(s reply) { s.DrillsOverdue = []*vaultpb.CustodianDrill{{Custodian: "eve"}} }, "custodian eve"},
+		"restart-needs-custodians":   {func(s reply) { s.Nodes[1].RestartTrouble = "no file" }, "n2 would need custodians"},
+		"node-restarted":             {func(s reply) { s.Nodes[0].RestartedAt = in(-59 * time.Minute) }, "n1 restarted at 11:01"},
+		"datacenter-needed":          {func(s reply) { s.NeededDatacenters = []string{"other"} }, "datacenter other is lost"},
+		"roster-outdated":            {func(s reply) { s.RosterGone = []string{"n3"} }, "still has n3"},
+		"backup-failed":              {func(s reply) { s.Nodes[0].Backup.Error = "refused" }, "n1 failed: refused"},
+		"backup-old":                 {func(s reply) { s.Nodes[0].Backup.At = in(-2*day - time.Second) }, "newer backup"},
+	}
+	for _, w := range wordings {
+		c, found := cases[w.condition]
+		if !found {
+			t.Errorf("%s has no case", w.condition)
+			continue
+		}
+		s := healthy()
+		c.change(s)
+		got := Conditions(s, now)
+		says := func(line string) bool { return strings.Contains(line, c.says) }
+		if len(got) != 1 || got[0].Name != w.condition || !slices.ContainsFunc(got[0].Lines, says) {
+			t.Errorf("%s: %q", w.condition, got)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package advice says in words what the API's replies mean for a person: what needs attention in a cluster (cluster.go), what a change of a key
+// Package advice says in words what the API's replies mean for a person: what needs attention in a cluster (warnings.go), what a change of a key
 // ends (key.go), and what is against a certificate authority (authority.go).
 // The command line and the console both take their sentences from here, so they never disagree.
 //

@@ -33,7 +33,7 @@ func Status(ctx context.Context, c StatusClient) (*vaultpb.StatusReply, []*vault
 // NoticeLines returns one line for each notice that Warnings does not describe already.
 func NoticeLines(notices []*vaultpb.Alert) (lines []string) {
 	for _, a := range notices {
-		if !slices.ContainsFunc(details, func(d detail) bool { return d.condition == a.GetName() }) {
+		if !slices.ContainsFunc(wordings, func(w wording) bool { return w.condition == a.GetName() }) {
 			lines = append(lines, quote.Line(fmt.Sprintf("%s; see: %s", a.GetWhat(), a.GetNext())))
 		}
 	}

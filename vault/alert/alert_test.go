@@ -175,7 +175,9 @@ func TestEachRule(t *testing.T) {
 		n.after(on(11*day), time.Hour, "+keys-ending")
 		n.after(on(21*day), time.Hour, "+issuers-ending")
 		n.after(on(181*day), time.Hour, "+drills-overdue")
-		n.after(on(well.State.AdministratorsUntil(well.Now).Sub(well.Now)-20*day), time.Hour, "+administrator-ending +clients-ending")
+		left := well.State.AdministratorsUntil(well.Now).Sub(well.Now)
+		n.after(on(left-29*day), time.Hour, "+clients-ending +administrator-renewal-due")
+		n.after(on(left-20*day), time.Hour, "+administrator-ending")
 		if got := fmt.Sprint(n.watch.Raised()); !strings.Contains(got, "1 key is deactivated") {
 			t.Error(got)
 		}
@@ -243,7 +245,9 @@ func TestTheManualHasEveryRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range alert.Rules {
-		if _, rest, found := strings.Cut(string(page), "| `"+r.Name+"` | "); !found || strings.HasPrefix(rest, "critical") != (r.Severity == alert.Critical) {
+		if _, rest, found := strings.Cut(string(page), "| `"+r.Name+"` | "); !found ||
+			strings.HasPrefix(rest, "critical") != (r.Severity == alert.Critical) ||
+			strings.HasPrefix(rest, "notice") != (r.Severity == alert.Notice) {
 			t.Errorf("%s is missing, or has another severity", r.Name)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // promRule is a rule for Prometheus. A row of Rules that no promRule names gets one from its own fields.
 type promRule struct {
 	name string
-	// of names the rows of Rules that it reports. The first gives the severity, and the defaults of wait and expr.
+	// of names the rows of Rules that it reports. The first gives the defaults of severity, wait and expr.
 	// It is empty for what only Prometheus can see, such as rates and failed scrapes. Those rules have their own severity.
 	of                         []string
 	severity                   string
@@ -21,7 +21,7 @@ type promRule struct {
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
-// promRules keep their names, because people's routes and silences have them.
+// promRules keep their names and severities, because people's routes and silences have them.
 var promRules = []promRule{
 	{name: "ConclaveNodeDown", severity: Warning, wait: 2 * time.Minute,
 		expr:        `up{job=~"conclave.*"} == 0`,
@@ -43,9 +43,9 @@ var promRules = []promRule{
 		expr:        `conclave_sealed == 1 and conclave_should_serve == 1`,
 		summary:     `{{ $labels.instance }} is sealed.`,
 		description: `Call the custodians. See conclave help unseal.`},
-	{name: "ConclaveRestartedWithoutCustodians", of: []string{"node-restarted"},
+	{name: "ConclaveRestartedWithoutCustodians", of: []string{"node-restarted"}, severity: Warning,
 		expr: fmt.Sprintf(`time() - max by (member) (conclave_member_restarted_timestamp_seconds > 0) < %d`,
-			seconds(RestartShown)),
+			seconds(restartShown)),
 		summary:     `{{ $labels.member }} has restarted, and another node has unsealed it.`,
 		description: `If nobody restarted it, somebody else has the machine. See conclave help machine-stolen.`},
 	{name: "ConclaveMasterExposed", of: []string{"master-exposed"},
@@ -56,7 +56,7 @@ var promRules = []promRule{
 		expr:        `max(conclave_drills_overdue) > 0`,
 		summary:     `A custodian has not shown the share for 180 days.`,
 		description: `conclave status says who. See conclave help custodians.`},
-	{name: "ConclaveRotationUnfinished", of: []string{"master-rotation-unfinished"},
+	{name: "ConclaveRotationUnfinished", of: []string{"master-rotation-unfinished"}, severity: Warning,
 		expr:        `max(conclave_master_rotating) == 1`,
 		summary:     `The former master is not erased yet.`,
 		description: `conclave status says what is missing. See conclave help rotate-master.`},
@@ -88,7 +88,7 @@ var promRules = []promRule{
 		expr:        `min by (job) (conclave_transitions_overdue) > 0`,
 		summary:     `{{ $value }} activations, deactivations or destructions are overdue.`,
 		description: `Check the clocks with conclave status. The log of the leader says what was refused.`},
-	{name: "ConclaveKeysRunningOut", of: []string{"keys-running-out"}, wait: time.Hour,
+	{name: "ConclaveKeysRunningOut", of: []string{"keys-running-out"}, severity: Warning, wait: time.Hour,
 		expr: fmt.Sprintf(`max by (job) (conclave_keys_left <= conclave_keys / %d)`,
 			scarceDivisor),
 		summary:     `The cluster has room for only {{ $value }} more keys.`,
@@ -100,7 +100,7 @@ var promRules = []promRule{
 		description: `Nodes renew theirs only while a node is unsealed. See conclave help certificates.`},
 	{name: "ConclaveCertificateExpiring", of: []string{"authority-ending", "administrator-ending"}, wait: 15 * time.Minute,
 		expr: fmt.Sprintf(`max by (job, certificate) (conclave_certificate_expiry_timestamp_seconds{certificate!="node"}) - time() < %d`,
-			seconds(AuthorityWithin)),
+			seconds(authorityWithin)),
 		summary:     `The last certificate of the {{ $labels.certificate }} ends within 21 days.`,
 		description: `Renew it. See conclave help certificates.`},
 	{name: "ConclaveClientsExpiring", of: []string{"clients-ending"}, wait: 15 * time.Minute,
@@ -232,7 +232,7 @@ func (p promRule) withDefaults() promRule {
 		return p
 	}
 	r := Alert{Name: p.of[0]}.Rule()
-	p.severity = r.Severity
+	p.severity = cmp.Or(p.severity, r.Severity)
 	if p.expr != "" {
 		p.wait = cmp.Or(p.wait, r.hold)
 		return p

@@ -3,6 +3,7 @@ package alert
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -10,7 +11,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Severities: for a critical alert somebody is woken, and a warning can wait for the morning. A notice needs no action by itself.
+// Severities: for a critical alert somebody is woken, and a warning can wait for the morning.
+// A notice reports what routine operation causes, or what is not urgent. It never changes an exit code.
 const Critical, Warning, Notice = "critical", "warning", "notice"
 
 // NoticesHeader is the gRPC metadata key with which a caller asks for notices among the alerts of the status.
@@ -23,6 +25,7 @@ type Facts struct {
 	State *fsm.State
 	// Complete: State has all that this node ever applied. Until then, as after a start without a quorum, alerts about the cluster stay as they were.
 	Complete bool
+	Summary
 
 	Leaderless, Sealed, OtherTree bool
 	Gone                          []string // members that gossip does not hear
@@ -45,6 +48,23 @@ type Facts struct {
 	Refused uint64
 }
 
+// Summary holds the facts about the cluster that the status reports too. A node reads them from its state, and a client from the
+// status, so that both evaluate the same predicates.
+type Summary struct {
+	NoMaster, Exposed, Rotating, Held, RosterDiffers bool
+	// AdministratorsUntil is when the last administrator's certificate expires; zero if none is valid.
+	AdministratorsUntil time.Time
+	// Names counts the keys and the destroyed keys.
+	Keys, KeysLeft, Names, NamesLeft uint64
+	DrillsOverdue                    int
+	Drained                          []string
+	// Restarted has, for each node, when another node last unsealed it.
+	Restarted map[string]time.Time
+	// Datacenters counts those with a member. NeedsOne is true if the loss of a single one would stop the cluster.
+	Datacenters int
+	NeedsOne    bool
+}
+
 // Rule is a row of the table.
 type Rule struct {
 	Name, Severity string
@@ -56,13 +76,20 @@ type Rule struct {
 
 	hold, calm time.Duration      // how long it must be so before it is raised, and not so before it is cleared
 	slow       bool               // it walks a table, so it is checked every slowEvery
-	what       func(Facts) string // nil: one node cannot judge it, and only the status shows it
+	read       func(*Facts)       // fills in from State the part of Summary that what needs; may be nil
+	what       func(Facts) string // the predicate: it describes the condition, or returns ""
+	// gathered: it needs the answers of all nodes, so it is evaluated only for a status. Receivers and metrics do not have it.
+	gathered bool
 	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
 	unanimous bool
 }
 
 // Watched reports whether nodes raise the condition.
-func (r Rule) Watched() bool { return r.what != nil }
+func (r Rule) Watched() bool { return !r.gathered }
+
+// Describe evaluates the named condition without its waiting time, and returns "" if it does not hold.
+// It is for the conditions that need no Facts.State.
+func Describe(name string, f Facts) string { return Alert{Name: name}.Rule().what(f) }
 
 // Limits of the rules. The status and the rules for Prometheus use the same ones.
 const (
@@ -71,11 +98,10 @@ const (
 	ManyRefusals, RefusalsWithin = 50, 5 * time.Minute
 	// maxDates bounds the dates of keys that one check looks at.
 	maxDates = 50_000
-	// AuthorityWithin is how long before its expiry the cluster's CA, or the last administrator's certificate, is reported.
-	AuthorityWithin = 21 * day
-	// RestartShown is for how long a restart without custodians is reported.
-	RestartShown = time.Hour
 
+	authorityWithin       = 21 * day // for the cluster's CA and the last administrator's certificate
+	renewalWithin         = 30 * day // for the first notice of the latter
+	restartShown          = time.Hour
 	nodeCertificateWithin = 14 * day
 	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
 	compromiseShown       = 30 * day
@@ -85,6 +111,9 @@ const (
 
 // NodeGone is also raised by Merge.
 const NodeGone = "node-gone"
+
+// DatacenterNeeded is raised by the node that gathers a status.
+const DatacenterNeeded = "datacenter-needed"
 
 var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, fsm.ReadCeremonies}
 
@@ -122,8 +151,10 @@ var Rules = []Rule{
 	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
 		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
 	{Name: "authority-ending", Severity: Critical, Cluster: true, Why: "clients will refuse every node", Next: "conclave help certificates",
-		what: func(f Facts) string { return ending(f, "the cluster's authority", f.Authority, AuthorityWithin) }},
-	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true, Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator", what: lastAdministrator},
+		what: func(f Facts) string { return ending(f, "the cluster's authority", f.Authority, authorityWithin) }},
+	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true,
+		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator",
+		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, authorityWithin) }},
 	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused", Next: "conclave pki list",
 		what: func(f Facts) string {
 			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have", "only certificates or tokens in the last tenth of their life")
@@ -150,8 +181,11 @@ var Rules = []Rule{
 			return count(dates.Count(f.Now.Add(-time.Hour), fsm.DueRotate)+dates.CountWorn(maxDates), "rotation is", "rotations are", "overdue")
 		}},
 	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial, Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
+		read: func(f *Facts) {
+			f.DrillsOverdue = those(f.State.Ceremonies().Drills(), func(d fsm.Drill) bool { return d.Overdue(f.Now) })
+		},
 		what: func(f Facts) string {
-			return count(those(f.State.Ceremonies().Drills(), func(d fsm.Drill) bool { return d.Overdue(f.Now) }), "custodian has", "custodians have", "shown no share for 180 days")
+			return count(f.DrillsOverdue, "custodian has", "custodians have", "shown no share for 180 days")
 		}},
 	{Name: "reviews-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they stay in force, and nobody has said that they are still needed", Next: "conclave grants list --overdue",
 		what: func(f Facts) string {
@@ -164,9 +198,8 @@ var Rules = []Rule{
 		}},
 	{Name: "master-exposed", Severity: Critical, Cluster: true, Needs: custodial,
 		Why: "the master key protects every key in the cluster and in its backups", Next: "conclave help rotate-master",
-		what: func(f Facts) string {
-			return when(f.State.Ceremonies().Exposure() != "", "the master key is exposed; conclave status says how")
-		}},
+		read: func(f *Facts) { f.Exposed = f.State.Ceremonies().Exposure() != "" },
+		what: func(f Facts) string { return when(f.Exposed, "the master key is exposed; conclave status says how") }},
 	{Name: "node-no-lease", Severity: Critical, hold: 2 * time.Minute,
 		Why: "it uses no key", Next: "conclave status",
 		what: func(f Facts) string {
@@ -182,86 +215,97 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return when(f.NoRestart, "the node has no usable restart key")
 		}},
-	{Name: "node-restarted", Severity: Warning, Cluster: true,
-		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen", what: restarted},
-	{Name: "master-missing", Severity: Warning, Cluster: true, hold: time.Hour,
-		Why: "no key can be created or used", Next: "conclave ceremony generate",
-		what: func(f Facts) string {
-			return when(f.State.Cluster().MasterGeneration == 0, "there is no master key yet")
-		}},
-	{Name: "master-rotation-unfinished", Severity: Warning, Cluster: true, hold: day,
-		Why: "the former master key is not erased yet", Next: "conclave help rotate-master",
-		what: func(f Facts) string {
-			return when(f.State.Rotation().Step(f.State) != fsm.StepDone, "the rotation of the master key is not finished")
-		}},
-	{Name: "keys-running-out", Severity: Warning, Cluster: true,
-		Why: "no key can be created once the limit is reached", Next: "conclave status", what: runningOut},
 	{Name: "keys-held", Severity: Warning, Cluster: true, slow: true,
 		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
-		what: func(f Facts) string {
-			return when(!f.State.HeldSince().IsZero(), "keys are held after a recovery")
-		}},
+		read: func(f *Facts) { f.Held = !f.State.HeldSince().IsZero() },
+		what: func(f Facts) string { return when(f.Held, "keys are held after a recovery") }},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
 		what: func(f Facts) string {
 			return count(f.MayDecrypt, "node may", "nodes may", "decrypt against a restriction")
 		}},
-	{Name: "roster-outdated", Severity: Warning, Cluster: true, hold: time.Hour,
-		Why: "only nodes in the roster get shares and votes", Next: "conclave ceremony roster", what: rosterOutdated},
-	{Name: "datacenter-needed", Severity: Warning, Cluster: true,
-		Why: "the loss of one datacenter would stop the cluster", Next: "conclave status"},
+	{Name: "node-restarted", Severity: Notice, Cluster: true,
+		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen",
+		read: readRestarts, what: restarted},
+	{Name: "master-missing", Severity: Notice, Cluster: true, hold: time.Hour,
+		Why: "no key can be created or used", Next: "conclave ceremony generate",
+		read: func(f *Facts) { f.NoMaster = f.State.Cluster().MasterGeneration == 0 },
+		what: func(f Facts) string { return when(f.NoMaster, "there is no master key yet") }},
+	{Name: "master-rotation-unfinished", Severity: Notice, Cluster: true, hold: day,
+		Why: "the former master key is not erased yet", Next: "conclave help rotate-master",
+		read: func(f *Facts) { f.Rotating = f.State.Rotation().Step(f.State) != fsm.StepDone },
+		what: func(f Facts) string { return when(f.Rotating, "the rotation of the master key is not finished") }},
+	{Name: "keys-running-out", Severity: Notice, Cluster: true,
+		Why: "no key can be created once the limit is reached", Next: "conclave status", read: readKeys, what: runningOut},
+	{Name: "roster-outdated", Severity: Notice, Cluster: true, hold: time.Hour,
+		Why: "only nodes in the roster get shares and votes", Next: "conclave ceremony roster",
+		read: func(f *Facts) {
+			roster, _ := f.State.Roster()
+			f.RosterDiffers = roster.Version > 0 && f.Unenrolled+len(roster.Gone(f.State)) > 0
+		},
+		what: func(f Facts) string { return when(f.RosterDiffers, "the roster and the members of the cluster differ") }},
+	{Name: DatacenterNeeded, Severity: Notice, Cluster: true, gathered: true,
+		Why: "no key could be used until that datacenter is back", Next: "conclave status",
+		what: func(f Facts) string { // nobody expects a cluster in one datacenter to survive its loss
+			return when(f.Datacenters > 1 && f.NeedsOne, "the loss of one datacenter would stop the cluster")
+		}},
+	{Name: "administrator-renewal-due", Severity: Notice, Cluster: true, slow: true,
+		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave pki renew",
+		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, renewalWithin) }},
 	{Name: "backup-never", Severity: Notice, Cluster: true, unanimous: true,
 		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",
 		what: func(f Facts) string {
-			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0, "no node has a record of a backup")
+			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
+				"no node has a record of a backup; releases up to 1f413370 kept none")
 		}},
 	{Name: "destruction-coming", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
 		Why: "a destruction can be cancelled only until its date", Next: "conclave key list --due-within 30d", what: destructions},
 	{Name: "key-compromised", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
 		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key", what: compromised},
 	{Name: "node-drained", Severity: Notice, Cluster: true,
-		Why: "it uses no key, and it stays sealed after a restart", Next: "conclave node undrain NODE", what: drained},
+		Why: "it uses no key, and it stays sealed after a restart", Next: "conclave node undrain NODE",
+		read: readDrained, what: func(f Facts) string { return named("taken out of service", f.Drained) }},
 }
 
 // Scarce reports whether so little room is left, for keys or their names, that somebody should plan for it.
 func Scarce(taken, left uint64) bool { return left <= taken/scarceDivisor }
 
-// BackupOld reports whether the newest backup is too old for its schedule.
-func BackupOld(age, every time.Duration) bool { return age > missedBackups*every }
-
-func runningOut(f Facts) string {
+func readKeys(f *Facts) {
 	n := f.State.CountKeys()
-	scarce := func(taken, left int) bool { return Scarce(uint64(max(taken, 0)), uint64(max(left, 0))) }
-	return when(scarce(n.Living, n.Left()) || scarce(n.Living+n.Destroyed, n.NamesLeft()),
-		"the cluster has room for %d more keys", min(n.Left(), n.NamesLeft()))
+	size := func(n int) uint64 { return uint64(max(n, 0)) }
+	f.Keys, f.KeysLeft, f.Names, f.NamesLeft = size(n.Living), size(n.Left()), size(n.Living+n.Destroyed), size(n.NamesLeft())
 }
 
-func nodesThat(f Facts, what string, are func(fsm.Node) bool) string {
-	var names []string
+func runningOut(f Facts) string {
+	return when(Scarce(f.Keys, f.KeysLeft) || Scarce(f.Names, f.NamesLeft),
+		"the cluster has room for %d more keys", min(f.KeysLeft, f.NamesLeft))
+}
+
+func named(what string, nodes []string) string {
+	return when(len(nodes) > 0, "%s: %s", what, strings.Join(nodes, ", "))
+}
+
+func readRestarts(f *Facts) {
+	f.Restarted = map[string]time.Time{}
 	for _, n := range f.State.Nodes() {
-		if n.RemovedAt == 0 && are(n) {
-			names = append(names, string(n.ID))
+		if n.RemovedAt == 0 && n.Restart != nil {
+			f.Restarted[string(n.ID)] = n.Restart.At.Time()
 		}
 	}
-	return when(len(names) > 0, "%s: %s", what, strings.Join(names, ", "))
 }
 
 func restarted(f Facts) string {
-	return nodesThat(f, "restarted, and unsealed by another node", func(n fsm.Node) bool {
-		return n.Restart != nil && f.Now.Sub(n.Restart.At) < RestartShown
-	})
+	longAgo := func(node string) bool { return f.Now.Time().Sub(f.Restarted[node]) >= restartShown }
+	return named("restarted, and unsealed by another node", slices.DeleteFunc(slices.Sorted(maps.Keys(f.Restarted)), longAgo))
 }
 
-func drained(f Facts) string {
-	return nodesThat(f, "taken out of service", func(n fsm.Node) bool {
-		standing := f.State.Standing(n)
-		return standing == fsm.StandingDraining || standing == fsm.StandingDrained
-	})
-}
-
-func rosterOutdated(f Facts) string {
-	roster, _ := f.State.Roster()
-	return when(roster.Version > 0 && f.Unenrolled+len(roster.Gone(f.State)) > 0, "the roster and the members of the cluster differ")
+func readDrained(f *Facts) {
+	f.Drained = nil
+	for _, n := range f.State.Nodes() {
+		if standing := f.State.Standing(n); n.RemovedAt == 0 && (standing == fsm.StandingDraining || standing == fsm.StandingDrained) {
+			f.Drained = append(f.Drained, string(n.ID))
+		}
+	}
 }
 
 func destructions(f Facts) string {
@@ -313,19 +357,26 @@ func ending(f Facts, what string, at time.Time, within time.Duration) string {
 	return when(!at.IsZero() && at.Sub(f.Now.Time()) < within, "%s is valid until %s", what, at.UTC().Format(time.DateOnly))
 }
 
-func lastAdministrator(f Facts) string {
-	until := f.State.AdministratorsUntil(f.Now)
-	if until.IsZero() {
+func readAdministrators(f *Facts) {
+	f.AdministratorsUntil = time.Time{}
+	if until := f.State.AdministratorsUntil(f.Now); !until.IsZero() {
+		f.AdministratorsUntil = until.Time()
+	}
+}
+
+func lastAdministrator(f Facts, within time.Duration) string {
+	if f.AdministratorsUntil.IsZero() {
 		return "no administrator's certificate is valid"
 	}
-	return ending(f, "the last administrator's certificate", until.Time(), AuthorityWithin)
+	return ending(f, "the last administrator's certificate", f.AdministratorsUntil, within)
 }
 
 func oldBackup(f Facts) string {
 	if f.BackupAt.IsZero() {
 		return when(f.BackupEvery != 0, "the node has no backup")
 	}
-	return when(f.BackupEvery != 0 && BackupOld(f.Now.Time().Sub(f.BackupAt), f.BackupEvery), "the node's newest backup is of %s", f.BackupAt.UTC().Format("2006-01-02 15:04 MST"))
+	return when(f.BackupEvery != 0 && f.Now.Time().Sub(f.BackupAt) > missedBackups*f.BackupEvery,
+		"the node's newest backup is of %s", f.BackupAt.UTC().Format("2006-01-02 15:04 MST"))
 }
 
 // Alert is a rule that is raised.
@@ -348,7 +399,7 @@ func (a Alert) rank() int {
 	return slices.Index([]string{Critical, Warning, Notice}, a.Rule().Severity)
 }
 
-// IsNotice reports whether the alert needs no action by itself.
+// IsNotice reports whether the alert has the severity Notice.
 func (a Alert) IsNotice() bool { return a.Rule().Severity == Notice }
 
 func raisedByAll(raised map[string][]Alert, name string) bool {

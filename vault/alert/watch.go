@@ -105,6 +105,9 @@ func (w *Watch) look() {
 		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
 			continue
 		}
+		if r.read != nil {
+			r.read(&f)
+		}
 		what := r.what(f)
 		if r.slow && time.Since(now) >= quick {
 			s.rests = now.Add(slowEvery)

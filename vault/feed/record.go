@@ -53,7 +53,7 @@ type Record struct {
 	RequestID  string `json:"request_id,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	Detail     string `json:"detail,omitempty"`
-	Severity   string `json:"severity,omitempty"`  // of an alert: critical or warning
+	Severity   string `json:"severity,omitempty"`  // of an alert: critical, warning or notice
 	Next       string `json:"next,omitempty"`      // the command that helps with an alert
 	Truncated  bool   `json:"truncated,omitempty"` // a Sink shortened a text
 }

@@ -187,8 +187,22 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		st.Leader, st.Leaderless = leaderOf(st.Nodes), leaderless(k.plane.Proposer.Voters(), st.Nodes)
 	} else {
 		st.NeededDatacenters, st.UnsealedDatacenter = dependence(st.Nodes)
+		st.Alerts = append(st.Alerts, datacenterNotice(st)...) // notices come last
 	}
 	return st, nil
+}
+
+// datacenterNotice evaluates the condition that needs the answers of all nodes.
+func datacenterNotice(st Status) []alert.Alert {
+	datacenters := map[string]bool{}
+	for _, n := range st.Nodes {
+		datacenters[n.Datacenter] = true
+	}
+	summary := alert.Summary{Datacenters: len(datacenters), NeedsOne: len(st.NeededDatacenters) > 0 || st.UnsealedDatacenter != ""}
+	if what := alert.Describe(alert.DatacenterNeeded, alert.Facts{Summary: summary}); what != "" {
+		return []alert.Alert{{Name: alert.DatacenterNeeded, What: what}}
+	}
+	return nil
 }
 
 // takeAlerts moves the nodes' alerts into one list.

@@ -355,13 +355,6 @@ groups:
           summary: "restart-needs-custodians: it stays sealed after a restart."
           description: "Run conclave help restart."
 
-      - alert: ConclaveMasterMissing
-        expr: max by (job) (conclave_alert{name="master-missing"}) == 1
-        labels: {severity: warning}
-        annotations:
-          summary: "master-missing: no key can be created or used."
-          description: "Run conclave ceremony generate."
-
       - alert: ConclaveKeysHeld
         expr: max by (job) (conclave_alert{name="keys-held"}) == 1
         labels: {severity: warning}
@@ -376,12 +369,26 @@ groups:
           summary: "restriction-unheard: a restricted key may still decrypt there."
           description: "Run conclave help classes."
 
+      - alert: ConclaveMasterMissing
+        expr: max by (job) (conclave_alert{name="master-missing"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "master-missing: no key can be created or used."
+          description: "Run conclave ceremony generate."
+
       - alert: ConclaveRosterOutdated
         expr: max by (job) (conclave_alert{name="roster-outdated"}) == 1
-        labels: {severity: warning}
+        labels: {severity: notice}
         annotations:
           summary: "roster-outdated: only nodes in the roster get shares and votes."
           description: "Run conclave ceremony roster."
+
+      - alert: ConclaveAdministratorRenewalDue
+        expr: max by (job) (conclave_alert{name="administrator-renewal-due"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "administrator-renewal-due: without an administrator, custodians must meet to appoint one."
+          description: "Run conclave pki renew."
 
       - alert: ConclaveBackupNever
         expr: min by (job) (conclave_alert{name="backup-never"}) == 1

@@ -348,6 +348,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-coming"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="key-compromised"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="administrator-renewal-due"}', values: 1+0x5}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2m
@@ -361,3 +362,4 @@ tests:
           - {labels: '{alertname="ConclaveDestructionComing"}', value: 1}
           - {labels: '{alertname="ConclaveKeyCompromised"}', value: 1}
           - {labels: '{alertname="ConclaveNodeDrained"}', value: 1}
+          - {labels: '{alertname="ConclaveAdministratorRenewalDue"}', value: 1}

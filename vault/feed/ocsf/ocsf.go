@@ -85,6 +85,8 @@ func classify(r *feed.Record, action string) (class, activity, severity, status 
 		return detectionFinding, closed, informational, solvedFinding
 	case r.Type == feed.Alert && r.Severity == "critical":
 		return detectionFinding, create, critical, newFinding
+	case r.Type == feed.Alert && r.Severity == "notice":
+		return detectionFinding, create, low, newFinding
 	case r.Type == feed.Alert:
 		return detectionFinding, create, medium, newFinding
 	}
