@@ -131,6 +131,21 @@ func TestTheSDKLinksNoTelemetry(t *testing.T) {
 	}
 }
 
+// TestANodeLinksNoCommandLine: these packages return results, and the commands print them.
+func TestANodeLinksNoCommandLine(t *testing.T) {
+	for _, name := range []string{"node", "datadir", "recovery"} {
+		out, err := exec.Command("go", "list", "-deps", module+"cmd/internal/"+name).Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		for pkg := range strings.FieldsSeq(string(out)) {
+			if within(pkg, module+"cmd/internal/cli", "github.com/spf13/cobra") {
+				t.Errorf("cmd/internal/%s links %s", name, pkg)
+			}
+		}
+	}
+}
+
 // TestKeyUseHasOneImporter is the promise that no key is used past the guard: vault and transport get the port as a value with which only the guard can do anything
 // (guard.KeyUse). The program has the token itself, and hands it on.
 func TestKeyUseHasOneImporter(t *testing.T) {

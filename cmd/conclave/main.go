@@ -13,14 +13,13 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/bench"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/compliance"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/dev"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/migrate"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/report"
-	"github.com/conclave-vault/conclave/cmd/internal/token"
 )
 
 // more is a command that only some builds have.
@@ -45,7 +44,7 @@ func deps() cli.Deps {
 		},
 		Commands: func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
-				node.InitCommand(), node.ServerCommand(cli.Version()), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env), node.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), token.Command(env, node.Running), bench.Command(env),
+				server.InitCommand(), server.Command(cli.Version()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
 				doctor.Command(env), backups.Command(env), migrate.Command(env),
 				report.Command(env, compliance.Commands(env)...),

@@ -18,7 +18,7 @@ import (
 
 	nodes "github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 )
 
@@ -136,7 +136,7 @@ func (s stolenNode) open(t *testing.T) thiefsProgram {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = opened.Close() })
-	m, err := node.LoadMembership(cfg.DataDir)
+	m, err := datadir.LoadMembership(cfg.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func (s stolenNode) open(t *testing.T) thiefsProgram {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain, err := node.ReadCertificates(filepath.Join(cfg.DataDir, node.CertificateFile))
+	chain, err := datadir.ReadCertificates(filepath.Join(cfg.DataDir, datadir.CertificateFile))
 	if err != nil {
 		t.Fatal(err)
 	}

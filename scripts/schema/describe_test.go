@@ -26,6 +26,7 @@ const module = "github.com/conclave-vault/conclave/"
 var scanned = []string{
 	"./cluster/...", "./vault/...", "./hsm/...",
 	"./cmd/internal/node", "./cmd/internal/datadir", "./cmd/internal/backups", "./cmd/internal/logkey",
+	"./cmd/internal/nodesocket", "./cmd/internal/recovery", "./cmd/internal/autobackup",
 }
 
 var (

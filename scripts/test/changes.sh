@@ -34,7 +34,7 @@ choose_everything() {
   local name
   parts+=("${slow[@]}")
   for name in "${products[@]}"; do [ -n "${row[$name.only]:-}" ] || parts+=("$name"); done
-  raced=$node$'\n'$(find cluster fsm hsm vault transport -name '*.go' | packages_of)
+  raced=$node_packages$'\n'$(find cluster fsm hsm vault transport -name '*.go' | packages_of)
 }
 
 # touches PATTERN looks at all changed files, and touches_code only at those that go into a program.
@@ -64,8 +64,8 @@ choose_for() {
   # The race detector gets the packages that changed, and the one that puts them together.
   # It does not get those of the command line, which do one thing and end.
   raced=$(packages_of <<<"$1")
-  if touches_code "$core" || touches '^cmd/internal/node/.*(\.go$|testdata/)'; then
-    raced=$node${raced:+$'\n'$raced}
+  if touches_code "$core" || touches '^cmd/internal/(node|nodesocket|datadir|recovery|commands/server)/.*(\.go$|testdata/)'; then
+    raced=$node_packages${raced:+$'\n'$raced}
     parts+=(full)
   fi
   [ -z "$raced" ] || parts+=(race)
@@ -92,6 +92,7 @@ choose_for() {
   ! touches_code "$program" && ! touches '^cmd/e2e/chaos/|^scripts/chaos' || parts+=(chaos)
   ! touches_code "$program" && ! touches "^cmd/e2e/upgrade/|^cmd/manual/upgrade|$releases" || parts+=(upgrade)
   ! touches_code '^(cmd/internal/(legacy|migrate|datadir|node|custody|token)|cluster|fsm|hsm)/|^go\.' &&
+    ! touches_code '^cmd/internal/(nodesocket/|recovery/|commands/server/|config/member)' &&
     ! touches_code '^vault/(ceremony|epoch|backup|journal|replica|seal|segment)/|^vault/ciphertext|^cmd/internal/cli/(log|usage)' &&
     ! touches "^cmd/e2e/migrate/|^cmd/manual/migrate|$releases" || parts+=(migrate)
   ! touches_code '^(cmd|transport)/|^go\.' &&

@@ -34,6 +34,9 @@ module=github.com/conclave-vault/conclave
 node=$module/cmd/internal/node
 fsm=$module/fsm
 
+# The race detector gets these together: the package that wires a node, and the packages in cmd that run in its process or on its files.
+node_packages=$(printf "$module/cmd/internal/%s\n" node nodesocket recovery commands/server)
+
 # The compiler, go vet and most tests allocate much and keep little: a lazier collector spares them a tenth.
 export GOGC=${GOGC:-400}
 

@@ -70,7 +70,7 @@ product kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
   containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/cli/kms Dockerfile scripts/image.sh"
 product helm "Helm installs the chart, and its pods form a cluster" \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
-  pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/node/pod Dockerfile scripts/image.sh"
+  pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
 product pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
   package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers" \
   pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"

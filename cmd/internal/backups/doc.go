@@ -1,3 +1,3 @@
-// Package backups is what people and nodes do with backups: the commands conclave backup save and verify, and the schedule by which a node saves them by itself. The file is
-// vault/backup's.
+// Package backups has the commands conclave backup save and verify, and conclave ceremony retire-master. The file format is
+// vault/backup's, and a node's own schedule is in package autobackup.
 package backups

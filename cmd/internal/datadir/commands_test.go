@@ -17,13 +17,12 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/dev"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
-	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/segment"
 )
@@ -112,8 +111,8 @@ func run(t *testing.T, args ...string) (int, string) {
 		Stdin: strings.NewReader(""), Stdout: out, Stderr: out, Getenv: func(string) string { return "" },
 		Commands: func(env *cli.Env) []*cobra.Command {
 			return []*cobra.Command{
-				node.InitCommand(), node.ServerCommand("test"), node.HealthCommand(env), node.RecoverCommand(), node.RestoreCommand(env),
-				node.LogKeyCommand(), dev.Command(), token.Command(env, node.Running), doctor.Command(env),
+				server.InitCommand(), server.Command("test"), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env),
+				server.LogKeyCommand(), dev.Command(), server.HSMCommand(env), doctor.Command(env),
 			}
 		},
 	}, args)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -50,7 +50,7 @@ func days(d time.Duration) string {
 func (c *checkup) nodeCertificate() Result {
 	const name = "node certificate"
 	if c.member == nil {
-		if errors.Is(c.notMember, node.ErrNoCluster) {
+		if errors.Is(c.notMember, datadir.ErrNoCluster) {
 			return absent(name, "this node belongs to no cluster yet")
 		}
 		return fail(name, c.notMember.Error(),
@@ -60,7 +60,7 @@ func (c *checkup) nodeCertificate() Result {
 		return absent(name, "a witness serves no client, and has none")
 	}
 	const renews = "the cluster renews it by itself while it is unsealed (conclave unseal), for nodes in the custodians' roster (conclave ceremony roster --admit NODE --identity FILE)"
-	chain, err := node.ReadCertificates(filepath.Join(c.cfg.DataDir, node.CertificateFile))
+	chain, err := datadir.ReadCertificates(filepath.Join(c.cfg.DataDir, datadir.CertificateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return warn(name, "clients cannot verify this node: it has no certificate yet", renews)
 	}
@@ -69,7 +69,7 @@ func (c *checkup) nodeCertificate() Result {
 	}
 	cert, err := x509.ParseCertificate(chain[0])
 	if err != nil {
-		return fail(name, err.Error(), "remove "+node.CertificateFile+" from the data directory, and restart the node")
+		return fail(name, err.Error(), "remove "+datadir.CertificateFile+" from the data directory, and restart the node")
 	}
 	id, err := pki.ParseID(cert)
 	want := pki.ID{Cluster: c.member.ClusterID, Role: "node", Name: c.cfg.Node}

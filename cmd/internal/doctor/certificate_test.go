@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -58,14 +58,14 @@ func TestNodeCertificate(t *testing.T) {
 	is(t, c.nodeCertificate(), Fail, "spiffe://")
 	c.shows(t, []byte{1, 2})
 	is(t, c.nodeCertificate(), Fail, "restart the node")
-	must(t, os.Remove(filepath.Join(c.cfg.DataDir, node.CertificateFile)))
+	must(t, os.Remove(filepath.Join(c.cfg.DataDir, datadir.CertificateFile)))
 	is(t, c.nodeCertificate(), Warn, "it has no certificate yet", "conclave ceremony roster --admit")
 	c.cfg.Witness = true
 	is(t, c.nodeCertificate(), NotApplicable, "a witness")
 	c.cfg.Witness = false
 
 	must(t, os.WriteFile(filepath.Join(c.cfg.DataDir, "membership.json"), []byte("{"), 0o600))
-	_, c.notMember = node.LoadMembership(c.cfg.DataDir)
+	_, c.notMember = datadir.LoadMembership(c.cfg.DataDir)
 	c.member = nil
 	is(t, c.nodeCertificate(), Fail, "damaged")
 	is(t, c.joinToken(), NotApplicable, "cannot be read")
@@ -159,7 +159,7 @@ var cheap = soft.Options{Argon2: soft.Argon2{Time: 1, MemoryKiB: 8, Threads: 1}}
 
 func TestHSM(t *testing.T) {
 	c := healthy(t)
-	path := node.TokenPath(c.cfg.DataDir)
+	path := datadir.TokenPath(c.cfg.DataDir)
 	is(t, checkHSM(t.Context(), c.cfg), NotApplicable, "no token yet")
 	token, err := soft.Create(path, []byte("correct horse"), cheap)
 	must(t, err)
@@ -205,7 +205,7 @@ func (l lesser) Capabilities() []hsm.Capability {
 
 func TestHSMNamesWhatIsMissing(t *testing.T) {
 	c := healthy(t)
-	token, err := soft.Create(node.TokenPath(c.cfg.DataDir), []byte("correct horse"), cheap)
+	token, err := soft.Create(datadir.TokenPath(c.cfg.DataDir), []byte("correct horse"), cheap)
 	must(t, err)
 	defer token.Close()
 	is(t, tokenResult(lesser{token}, c.cfg), Warn, "cannot: aes-128-gcm (key wrap of aes-128-gcm: no mechanism)")

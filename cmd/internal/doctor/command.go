@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
@@ -97,7 +96,7 @@ func (c *checkup) node(ctx context.Context) []Result {
 		return []Result{fail("data directory", err.Error(), "for the other checks of this node, run the doctor of the release that wrote it")}
 	}
 	c.server = c.serverOf(c.cfg.DataDir)
-	if m, err := node.LoadMembership(c.cfg.DataDir); err != nil {
+	if m, err := datadir.LoadMembership(c.cfg.DataDir); err != nil {
 		c.notMember = err
 	} else {
 		c.member = &m

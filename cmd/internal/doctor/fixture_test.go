@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/pki"
@@ -35,7 +35,7 @@ func must(t testing.TB, err error) {
 func healthy(t *testing.T) *checkup {
 	t.Helper()
 	dir := t.TempDir()
-	c := &checkup{host: thisHost(), notMember: node.ErrNoCluster}
+	c := &checkup{host: thisHost(), notMember: datadir.ErrNoCluster}
 	c.cfg = config.Config{Node: "n1", DataDir: filepath.Join(dir, "data"), HSM: config.HSM{Type: "soft", PIN: config.PIN{File: filepath.Join(dir, "pin")}}}
 	must(t, os.Mkdir(c.cfg.DataDir, 0o700))
 	must(t, os.WriteFile(c.cfg.HSM.PIN.File, []byte("correct horse\n"), 0o600))
@@ -93,7 +93,7 @@ func (c *checkup) membership(t *testing.T, key any, at time.Time, alter func(*me
 	}{2, m})
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(c.cfg.DataDir, "membership.json"), text, 0o600))
-	loaded, err := node.LoadMembership(c.cfg.DataDir)
+	loaded, err := datadir.LoadMembership(c.cfg.DataDir)
 	must(t, err)
 	c.member, c.notMember = &loaded, nil
 }
@@ -102,7 +102,7 @@ func (c *checkup) membership(t *testing.T, key any, at time.Time, alter func(*me
 func (c *checkup) shows(t *testing.T, der []byte) {
 	t.Helper()
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	must(t, os.WriteFile(filepath.Join(c.cfg.DataDir, node.CertificateFile), text, 0o600))
+	must(t, os.WriteFile(filepath.Join(c.cfg.DataDir, datadir.CertificateFile), text, 0o600))
 }
 
 // without runs f on a thread that lacks a capability, as an ordinary user's process does.

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 )
 
 // maxProcFile bounds what is read of one file of the kernel.
@@ -134,7 +134,7 @@ func (h host) lockHolder(path string) int {
 
 // serverOf is the process that runs the node of a data directory; 0 if none does or the kernel does not show it.
 func (h host) serverOf(dir string) int {
-	for _, path := range node.Locks(dir) {
+	for _, path := range datadir.Locks(dir) {
 		if pid := h.lockHolder(path); pid != 0 {
 			return pid
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 )
 
@@ -312,7 +312,7 @@ func TestPIN(t *testing.T) {
 	is(t, c.pin(), Warn, "lies in the data directory")
 	must(t, os.Remove(path))
 	is(t, c.pin(), Warn, "init or join makes it", "on the data directory's disk")
-	must(t, os.WriteFile(node.TokenPath(c.cfg.DataDir), nil, 0o600))
+	must(t, os.WriteFile(datadir.TokenPath(c.cfg.DataDir), nil, 0o600))
 	is(t, c.pin(), Fail, "no such file", "opens with no other")
 	fd := 3
 	c.cfg.HSM.PIN.File, c.cfg.HSM.PIN.FD = "", &fd

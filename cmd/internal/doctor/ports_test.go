@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/members"
 )
@@ -171,7 +171,7 @@ func TestAddress(t *testing.T) {
 
 func TestLockHolder(t *testing.T) {
 	c := healthy(t)
-	path := node.TokenPath(c.cfg.DataDir)
+	path := datadir.TokenPath(c.cfg.DataDir)
 	if pid := c.lockHolder(path + ".lock"); pid != 0 {
 		t.Errorf("no file, and process %d holds it", pid)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 )
 
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 		os.Exit(cli.Run(context.Background(), cli.Deps{
 			Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
 			Commands: func(env *cli.Env) []*cobra.Command {
-				return []*cobra.Command{doctor.Command(env), node.InitCommand(), node.ServerCommand("v-test")}
+				return []*cobra.Command{doctor.Command(env), server.InitCommand(), server.Command("v-test")}
 			},
 		}, os.Args[1:]))
 	}})

@@ -16,7 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -32,7 +32,7 @@ func checkHSM(ctx context.Context, cfg config.Config) Result {
 	if cfg.HSM.Type == config.PKCS11Type {
 		return checkDevice(cfg)
 	}
-	path := node.TokenPath(cfg.DataDir)
+	path := datadir.TokenPath(cfg.DataDir)
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		return absent(hsmName, "there is no token yet: init or join makes it")
 	}
@@ -143,7 +143,7 @@ func tokenResult(t hsm.Token, cfg config.Config) Result {
 
 // identityMatches compares the token's identity key with the node's, if it belongs to a cluster.
 func identityMatches(token hsm.Token, dir string) error {
-	m, err := node.LoadMembership(dir)
+	m, err := datadir.LoadMembership(dir)
 	if err != nil {
 		return nil // the check of the certificate says so
 	}
@@ -178,7 +178,7 @@ func (c *checkup) pin() Result {
 	path := source.File
 	pin, err := source.Read()
 	defer clear(pin)
-	if _, made := os.Lstat(node.TokenPath(c.cfg.DataDir)); errors.Is(err, os.ErrNotExist) && errors.Is(made, os.ErrNotExist) && c.cfg.HSM.Type == config.SoftType {
+	if _, made := os.Lstat(datadir.TokenPath(c.cfg.DataDir)); errors.Is(err, os.ErrNotExist) && errors.Is(made, os.ErrNotExist) && c.cfg.HSM.Type == config.SoftType {
 		return besideToken(c, name, path, path+" is not there yet; init or join makes it, with a random PIN")
 	}
 	if err != nil {
@@ -241,7 +241,7 @@ func (c *checkup) joinToken() Result {
 	switch {
 	case c.member != nil:
 		return absent(name, "this node belongs to cluster %s", c.member.ClusterID)
-	case !errors.Is(c.notMember, node.ErrNoCluster):
+	case !errors.Is(c.notMember, datadir.ErrNoCluster):
 		return absent(name, "whether this node belongs to a cluster cannot be read")
 	case path == "":
 		return absent(name, "this node is to found a cluster: conclave init --config FILE --out DIR")

@@ -6,7 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -45,13 +46,21 @@ Keys, classes, usage limits, client certificates and the lifecycle log carry ove
 				return err
 			}
 			defer ca.wipe()
-			m := node.Migration{
-				Config: cfg, Inheritance: former.Inheritance, Events: former.Events(), Then: ca.commands, Progress: cmd.ErrOrStderr(),
+			stderr := cmd.ErrOrStderr()
+			m := recovery.Migration{
+				Config: cfg, Inheritance: former.Inheritance, Events: former.Events(), Then: ca.commands, Progress: narrate.To(stderr),
 			}
 			if out != "" {
-				return m.Request(out)
+				request, err := m.Request(out)
+				if err == nil {
+					narrate.Request(stderr, request, out, "migrate --from FILE")
+				}
+				return err
 			}
-			done, err := m.Finish(cmd.Context(), answers)
+			done, begun, err := m.Finish(cmd.Context(), answers)
+			if begun != nil { // also if the token then failed to close
+				narrate.Migrated(stderr, begun)
+			}
 			if err != nil {
 				return err
 			}

@@ -16,9 +16,10 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
 	"github.com/conclave-vault/conclave/cmd/internal/migrate"
-	"github.com/conclave-vault/conclave/cmd/internal/node"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/vault/epoch"
 )
 
@@ -121,7 +122,7 @@ func TestTheKeptClusterMigrates(t *testing.T) {
 	bob, carol := m.answer(t, "bob"), m.answer(t, "carol")
 	fails(t, "1 of 2 custodians have answered", m.migrate(bob, bob)...)
 
-	var done node.Migrated
+	var done recovery.Migrated
 	code, out, said := run(t, m.migrate(bob, carol, "-o", "json")...)
 	if code != 0 || !strings.Contains(said, "was migrated") || !strings.Contains(said, "rotate-master") {
 		t.Fatalf("exit code %d: %s", code, said)
@@ -140,7 +141,7 @@ func TestTheKeptClusterMigrates(t *testing.T) {
 	if done.Keys != len(keys) || done.Opened != living || living == 0 {
 		t.Errorf("%+v, and the release printed %d keys with %d versions that are not destroyed", done, len(keys), living)
 	}
-	if membership, err := node.LoadMembership(filepath.Join(m.next, "data")); err != nil || membership.ClusterID != done.Cluster {
+	if membership, err := datadir.LoadMembership(filepath.Join(m.next, "data")); err != nil || membership.ClusterID != done.Cluster {
 		t.Errorf("the new node is of cluster %q: %v", membership.ClusterID, err)
 	}
 	fails(t, "if you have migrated it, start it with conclave server", m.migrate(bob, carol)...)

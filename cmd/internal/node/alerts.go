@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/alert"
@@ -16,25 +17,19 @@ import (
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
-// alertsFile has the alerts that the receivers were told of.
-const alertsFile = "alerts.json"
-
-// backedUpFile exists once this node has given a client a backup. The replicated state has no record of backups.
-const backedUpFile = "backed-up"
-
 func (n *node) noteBackup() {
-	if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, backedUpFile), nil); err != nil {
+	if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.BackedUpFile), nil); err != nil {
 		n.log.Warn("the backup is not noted, so the notice backup-never may stay", "err", err)
 	}
 }
 
 func (n *node) hasBackedUp() bool {
-	_, err := os.Stat(filepath.Join(n.cfg.DataDir, backedUpFile))
+	_, err := os.Stat(filepath.Join(n.cfg.DataDir, datadir.BackedUpFile))
 	return err == nil
 }
 
 func (n *node) newAlerts() *alert.Watch {
-	cfg := alert.Config{Facts: n.facts, File: filepath.Join(n.cfg.DataDir, alertsFile), Logger: n.log}
+	cfg := alert.Config{Facts: n.facts, File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
 	if len(n.feeds) > 0 {
 		cfg.Record = n.recordAlert
 	}

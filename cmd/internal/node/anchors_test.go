@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -52,7 +53,7 @@ func TestUsageLogsAreAnchored(t *testing.T) {
 		size := first.replica.State().Tree().Size
 		w.never(130*time.Second, "an idle cluster writes", func() bool { return first.replica.State().Tree().Size != size })
 
-		files, err := filepath.Glob(filepath.Join(w.config("n3").DataDir, usageDir, "*.seg"))
+		files, err := filepath.Glob(filepath.Join(w.config("n3").DataDir, datadir.UsageDir, "*.seg"))
 		w.must(err)
 		early, err := os.Stat(files[0])
 		w.must(err)

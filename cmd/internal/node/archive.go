@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/archive"
@@ -20,8 +21,6 @@ import (
 )
 
 const (
-	// archiveFile says in the data directory what the archive has.
-	archiveFile = "archive.json"
 	// archiveTimeout is for one file of some 8 MiB: enough for 30 KiB a second.
 	archiveTimeout = 5 * time.Minute
 	// warnFull is how long before the usage log is full that is said, as for the disk.
@@ -40,8 +39,8 @@ func (n *node) newArchiver() *archive.Archiver {
 	}
 	return archive.New(archive.Config{
 		Node: n.cfg.Node, Store: store, Every: cmp.Or(want.Every, config.DefaultArchiveEvery), Keep: cmp.Or(want.Keep, config.DefaultArchiveKeep), Timeout: archiveTimeout,
-		Scarce: func() bool { return n.disk.Report().Low }, Progress: filepath.Join(n.cfg.DataDir, archiveFile),
-		Key: n.rest.logs, Deposit: filepath.Join(n.cfg.DataDir, usageDir, logkey.DepositFile), Usage: n.usage, Journal: n.journal,
+		Scarce: func() bool { return n.disk.Report().Low }, Progress: filepath.Join(n.cfg.DataDir, datadir.ArchiveFile),
+		Key: n.rest.Logs, Deposit: filepath.Join(n.cfg.DataDir, datadir.UsageDir, logkey.DepositFile), Usage: n.usage, Journal: n.journal,
 		KeepEvents: want.KeepEvents,
 		Head:       n.signedHead, Sent: func() (uint64, string) { return n.feeds.Sent() }, Logger: n.log,
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 )
@@ -30,10 +31,10 @@ func BenchmarkSealedWrites(b *testing.B) {
 			t, err := soft.Create(filepath.Join(dir, "token"), pin, cheap)
 			must(err)
 			defer t.Close()
-			rest, err := openAtRest(t)
+			rest, err := datadir.OpenKeys(t)
 			must(err)
 			var stores [2]*store.Store
-			for i, sealer := range []store.Sealer{store.Checksum{}, rest.ring} {
+			for i, sealer := range []store.Sealer{store.Checksum{}, rest.Ring} {
 				file, err := store.OpenBolt(filepath.Join(dir, fmt.Sprint(i)))
 				must(err)
 				defer file.Close()
@@ -51,7 +52,7 @@ func BenchmarkSealedWrites(b *testing.B) {
 					began := time.Now()
 					must(stores[side].StoreLogs(logs))
 					if side == 1 {
-						sealEvents(rest.logs, event, 2*batch)
+						sealEvents(rest.Logs, event, 2*batch)
 					}
 					took[side] = append(took[side], time.Since(began))
 				}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -18,7 +17,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -95,7 +96,7 @@ func TestAWrongTokenChangesNothing(t *testing.T) {
 		w.must(err)
 		sealed := func() map[string]string {
 			all := map[string]string{}
-			w.eachFile([]string{filepath.Join(dir, clusterDir, "snapshots"), filepath.Join(dir, usageDir), filepath.Join(dir, journalDir)}, func(path string, content []byte) { all[path] = string(content) })
+			w.eachFile([]string{filepath.Join(dir, datadir.ClusterDir, "snapshots"), filepath.Join(dir, datadir.UsageDir), filepath.Join(dir, datadir.JournalDir)}, func(path string, content []byte) { all[path] = string(content) })
 			return all
 		}
 		before := sealed()
@@ -105,7 +106,7 @@ func TestAWrongTokenChangesNothing(t *testing.T) {
 			if !errors.Is(err, store.ErrToken) || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), rejoin.Advice) {
 				t.Errorf("%s: %v", says, err)
 			}
-			if _, err := os.Stat(filepath.Join(dir, clusterDir, "damaged")); err == nil || !maps.Equal(before, sealed()) {
+			if _, err := os.Stat(filepath.Join(dir, datadir.ClusterDir, "damaged")); err == nil || !maps.Equal(before, sealed()) {
 				t.Errorf("%s: files were changed", says)
 			}
 		}
@@ -136,32 +137,34 @@ func TestLogsOutliveTheirToken(t *testing.T) {
 		if q.Begin.Known != first.replica.State().Time() {
 			t.Errorf("custodians are told that the disk ends at %s, and it ends at %s", q.Begin.Known, first.replica.State().Time())
 		}
-		r, err := openRestoration(cfg, saved, []string{disk}, io.Discard)
+		r, err := recovery.Open(cfg, saved, []string{disk}, nil)
 		w.must(err)
-		r.logKeys = logKeyFlags{of: filepath.Join(disk, usageDir), out: out}
-		_, err = r.logKeys.load(true)
+		r.LogKeys = recovery.LogKeys{Of: filepath.Join(disk, datadir.UsageDir), Out: out}
+		_, err = r.LogKeys.Load(true)
 		w.must(err)
-		done, err := r.rehearse(w.ctx(), w.answerFiles(q))
-		if w.must(errors.Join(err, r.close())); done.Restrictions != 1 {
+		done, err := r.Rehearse(w.ctx(), w.answerFiles(q))
+		if w.must(errors.Join(err, r.Close())); done.Restrictions != 1 {
 			t.Errorf("the rehearsal: %+v", done)
 		}
 		secret, err := logkey.Load(out)
 		w.must(err)
 		signed := false
-		_, err = usage.Walk(filepath.Join(disk, usageDir), secret.Key(), func(e usage.Entry) error { signed = signed || e.Key == "pay"; return nil })
+		_, err = usage.Walk(filepath.Join(disk, datadir.UsageDir), secret.Key(), func(e usage.Entry) error { signed = signed || e.Key == "pay"; return nil })
 		if err != nil || !signed {
 			t.Errorf("the use is found: %t, %v", signed, err)
 		}
 
-		w.must(os.Remove(filepath.Join(disk, journalDir, logkey.DepositFile)))
-		if _, err := openRestoration(cfg, saved, []string{disk}, io.Discard, new(logkey.Secret).Key()); err == nil || !strings.Contains(err.Error(), "--log-key") {
+		w.must(os.Remove(filepath.Join(disk, datadir.JournalDir, logkey.DepositFile)))
+		if _, err := recovery.Open(cfg, saved, []string{disk}, nil, new(logkey.Secret).Key()); err == nil || !strings.Contains(err.Error(), "--log-key") {
 			t.Errorf("a disk that nothing opens: %v", err)
 		}
-		r, err = openRestoration(cfg, saved, []string{disk}, io.Discard, new(logkey.Secret).Key(), secret.Key())
+		r, err = recovery.Open(cfg, saved, []string{disk}, nil, new(logkey.Secret).Key(), secret.Key())
 		w.must(err)
-		events, err := r.revoked(nil)
-		if w.must(errors.Join(err, r.close())); len(events) != 1 {
-			t.Errorf("with the log key: %v", events)
+		q, err = r.Request("a drill", false, true, filepath.Join(t.TempDir(), "request"))
+		w.must(err)
+		done, err = r.Rehearse(w.ctx(), w.answerFiles(q))
+		if w.must(errors.Join(err, r.Close())); done.Restrictions != 1 {
+			t.Errorf("with the log key: %+v", done)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/usage"
@@ -35,7 +36,7 @@ func (w *world) audit() {
 // usesOf walks through the usage log on a node's disk.
 func (w *world) usesOf(id fsm.NodeID) (all []usage.Entry) {
 	w.t.Helper()
-	_, err := usage.Walk(filepath.Join(w.config(id).DataDir, usageDir), w.node(id).rest.logs, func(e usage.Entry) error {
+	_, err := usage.Walk(filepath.Join(w.config(id).DataDir, datadir.UsageDir), w.node(id).rest.Logs, func(e usage.Entry) error {
 		if e.Kind == usage.KindUse {
 			all = append(all, e)
 		}
@@ -78,7 +79,7 @@ func agree(states []*fsm.State) bool {
 // records, never others.
 func (w *world) recompute(id fsm.NodeID, want fsm.Tree) {
 	w.t.Helper()
-	j, err := journal.Open(filepath.Join(w.config(id).DataDir, journalDir), w.node(id).rest.logs)
+	j, err := journal.Open(filepath.Join(w.config(id).DataDir, datadir.JournalDir), w.node(id).rest.Logs)
 	w.must(err)
 	defer func() { w.must(j.Close()) }()
 	tree, err := fsm.NewFrontier(j.Floor().Leaf, j.Floor().Frontier)

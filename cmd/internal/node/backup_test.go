@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/backup"
@@ -70,7 +71,7 @@ func TestNobodyRestoresWhatAStrangerWrote(t *testing.T) {
 			_, err := backup.Write(out, backup.Source{State: first.replica.State(), Log: events, Node: "n1", Identity: key, Software: "x", Now: time.Now()})
 			return err
 		}))
-		if r, err := openRestoration(w.spare(), saved, nil, io.Discard); err == nil || !strings.Contains(err.Error(), "anybody could have made it") {
+		if r, err := recovery.Open(w.spare(), saved, nil, nil); err == nil || !strings.Contains(err.Error(), "anybody could have made it") {
 			t.Errorf("it is opened: %v, %v", r, err)
 		}
 	})

@@ -25,16 +25,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
-// Files of a node's data directory that have to do with how clients know it.
-const (
-	// CertificateFile has what the node shows to clients, as PEM: its own certificate, and the words of former authorities for the present one. The state has it too, but a
-	// node that cannot reach the others begins with an old one.
-	CertificateFile = "certificate.pem"
-	// AuthorityFile has what clients are to trust now. Whoever lost it finds it here, on any node's machine.
-	AuthorityFile = "ca.crt"
-	passingFile   = "authority.json" // of the founder, until the cluster has a master
-)
-
 // shown is the certificate that this node shows to clients.
 type shown struct {
 	path  string
@@ -60,7 +50,7 @@ func (s *shown) wait(ctx context.Context) {
 
 // openShown reads what the node showed last. One that has no certificate yet shows its key, and clients do not take it.
 func openShown(dataDir, clusterID, id string, key hsm.Token) (*shown, error) {
-	s := &shown{path: filepath.Join(dataDir, CertificateFile), taken: make(chan struct{})}
+	s := &shown{path: filepath.Join(dataDir, datadir.CertificateFile), taken: make(chan struct{})}
 	text, err := os.ReadFile(s.path)
 	if err == nil {
 		_, err = store.WithoutSum(text)
@@ -73,29 +63,13 @@ func openShown(dataDir, clusterID, id string, key hsm.Token) (*shown, error) {
 	if err != nil {
 		return nil, err
 	}
-	chain, err := ReadCertificates(s.path)
+	chain, err := datadir.ReadCertificates(s.path)
 	if _, line, found := bytes.Cut(text, []byte(indexMark)); found {
 		_, _ = fmt.Sscan(string(line), &s.index) // without one, any state's certificate is later
 	}
 	s.now.Store(&tls.Certificate{Certificate: chain, PrivateKey: key.Identity()})
 	close(s.taken)
 	return s, err
-}
-
-// ReadCertificates reads a PEM file.
-func ReadCertificates(path string) ([][]byte, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	var all [][]byte
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		all = append(all, block.Bytes)
-	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("%s holds no certificate; the node writes it anew when it starts", path)
-	}
-	return all, nil
 }
 
 // follow shows what a state has of this machine, unless that is older than what it shows: a state begins where the latest snapshot was taken. Dates alone do not tell: a certificate
@@ -126,7 +100,7 @@ func (s *shown) follow(own fsm.Node, by fsm.Authority, index uint64) error {
 	default:
 		close(s.taken)
 	}
-	if err := errors.Join(saveShown(s.path, s.index, chain...), keep(filepath.Join(filepath.Dir(s.path), AuthorityFile), textOf([][]byte{by.Certificate}))); err != nil {
+	if err := errors.Join(saveShown(s.path, s.index, chain...), keep(filepath.Join(filepath.Dir(s.path), datadir.AuthorityFile), textOf([][]byte{by.Certificate}))); err != nil {
 		return fmt.Errorf("keeping this node's certificate: %w", err)
 	}
 	s.kept = true
@@ -211,7 +185,7 @@ func (n *node) followMembership(own fsm.Node, s *fsm.State) error {
 	if err != nil {
 		return err
 	}
-	if err := saveMembership(n.cfg.DataDir, next); err != nil {
+	if err := datadir.SaveMembership(n.cfg.DataDir, next); err != nil {
 		return err
 	}
 	if !slices.Equal(next.GossipKey, now.GossipKey) {
@@ -229,7 +203,7 @@ type passing struct {
 
 // openPassing returns nil on every node but the founder, and there too once the cluster has an authority of its own.
 func (n *node) openPassing() *passing {
-	p := &passing{path: filepath.Join(n.cfg.DataDir, passingFile), node: n}
+	p := &passing{path: filepath.Join(n.cfg.DataDir, datadir.PassingFile), node: n}
 	if _, err := os.Stat(p.path); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -252,7 +226,7 @@ func savePassing(dataDir string, p members.PassingAuthority) error {
 	if err != nil {
 		return err
 	}
-	return wholefile.Replace(filepath.Join(dataDir, passingFile), text)
+	return wholefile.Replace(filepath.Join(dataDir, datadir.PassingFile), text)
 }
 
 // Open implements vault.Passing.

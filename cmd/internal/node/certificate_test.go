@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -42,7 +43,7 @@ func TestClientsWaitForACertificate(t *testing.T) {
 		dir := t.TempDir()
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &shown{path: dir + "/" + CertificateFile, taken: make(chan struct{})}
+				s := &shown{path: dir + "/" + datadir.CertificateFile, taken: make(chan struct{})}
 				s.now.Store(&tls.Certificate{Certificate: [][]byte{certificate.Raw}, PrivateKey: key})
 				begun := time.Now()
 				follow := func() {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -102,7 +103,7 @@ func (w *world) destroyedMeansGone() {
 
 	image := t.TempDir() // of all disks, before the destruction
 	for _, p := range w.live() {
-		own := filepath.Join(p.cfg.DataDir, clusterDir)
+		own := filepath.Join(p.cfg.DataDir, datadir.ClusterDir)
 		snapshots, err := filepath.Glob(filepath.Join(own, "snapshots", "*"))
 		w.must(errors.Join(err, os.Mkdir(filepath.Join(own, "damaged"), 0o700)))
 		w.must(errors.Join(copyAny(slices.Max(snapshots), filepath.Join(own, "snapshots", "1-2-3.tmp")), copyAny(filepath.Join(own, "raft.db"), filepath.Join(own, "damaged", "copy"))))
@@ -336,7 +337,7 @@ func TestNodesComeAndGoInADestruction(t *testing.T) {
 		}
 		receipts(1)
 		w.stop("n2")
-		w.must(os.RemoveAll(filepath.Join(w.config("n2").DataDir, clusterDir)))
+		w.must(os.RemoveAll(filepath.Join(w.config("n2").DataDir, datadir.ClusterDir)))
 		n2 := w.start("n2")
 		w.within(30*time.Second, "n2 erases again", func() bool { return n2.cluster.Eraser.Done().Epoch == 3 })
 
@@ -344,7 +345,7 @@ func TestNodesComeAndGoInADestruction(t *testing.T) {
 		w.must(err)
 		key := w.newToken("n4")
 		m, err := w.knock("n4", key, ticket, first)
-		w.must(errors.Join(err, saveMembership(w.config("n4").DataDir, m), key.Close()))
+		w.must(errors.Join(err, datadir.SaveMembership(w.config("n4").DataDir, m), key.Close()))
 		w.start("n4")
 		receipts(2)
 

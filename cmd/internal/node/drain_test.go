@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -47,7 +48,7 @@ func (w *world) comeAgain(id fsm.NodeID, through *process) {
 	m, err := w.knock(id, token, w.invite(id, through), through)
 	w.must(err)
 	w.must(token.Close())
-	w.must(saveMembership(w.config(id).DataDir, m))
+	w.must(datadir.SaveMembership(w.config(id).DataDir, m))
 	w.start(id)
 }
 
@@ -55,8 +56,8 @@ func (w *world) comeAgain(id fsm.NodeID, through *process) {
 func (w *world) wipe(id fsm.NodeID) error {
 	w.storage[id] = clustertest.NewStorage()
 	dir := w.config(id).DataDir
-	return errors.Join(os.RemoveAll(filepath.Join(dir, notesDir)), os.RemoveAll(filepath.Join(dir, usageDir)),
-		os.RemoveAll(filepath.Join(dir, journalDir)), os.RemoveAll(filepath.Join(dir, membershipFile)), os.RemoveAll(filepath.Join(dir, foundingFile)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, datadir.NotesDir)), os.RemoveAll(filepath.Join(dir, datadir.UsageDir)),
+		os.RemoveAll(filepath.Join(dir, datadir.JournalDir)), os.RemoveAll(filepath.Join(dir, datadir.MembershipFile)), os.RemoveAll(filepath.Join(dir, datadir.FoundingFile)))
 }
 
 // TestADrainedNodeSignsNothing: from the acknowledgement on, whatever lease it holds; and it serves again

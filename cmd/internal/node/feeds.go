@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/feed/files"
 	"github.com/conclave-vault/conclave/vault/feed/ocsf"
@@ -50,7 +51,7 @@ func (n *node) newFeeds() feed.Feeds {
 	all := receivers(n.cfg)
 	for i := range all {
 		c := &all[i]
-		c.Cluster, c.Node, c.Cursor = n.membership.ClusterID, n.cfg.Node, filepath.Join(n.cfg.DataDir, c.Kind+"-"+c.Name+".json")
+		c.Cluster, c.Node, c.Cursor = n.membership.ClusterID, n.cfg.Node, filepath.Join(n.cfg.DataDir, datadir.FeedFile(c.Kind, c.Name))
 		c.Head, c.Journal, c.Usage, c.Logger = n.logHead, n.journal, n.usage, n.log
 	}
 	return feed.New(all...)

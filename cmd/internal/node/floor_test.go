@@ -13,6 +13,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -140,7 +143,7 @@ func TestOldEventsLeaveTheNodes(t *testing.T) {
 			t.Errorf("%+v, %v", b, err)
 		}
 
-		kept, err := archive.OpenEvents(w.archiveOf("n1"), first.rest.logs)
+		kept, err := archive.OpenEvents(w.archiveOf("n1"), first.rest.Logs)
 		w.must(err)
 		trust := w.believed(first)
 		_, err = kept.Verify(early.Note, trust)
@@ -152,7 +155,7 @@ func TestOldEventsLeaveTheNodes(t *testing.T) {
 			t.Errorf("from the archive: %+v, %v", r, err)
 		}
 		w.within(time.Minute, "the archive of the node that was away goes on at the floor", func() bool {
-			kept, err := archive.OpenEvents(w.archiveOf("n3"), w.node("n3").rest.logs)
+			kept, err := archive.OpenEvents(w.archiveOf("n3"), w.node("n3").rest.Logs)
 			if err != nil {
 				return false
 			}
@@ -241,30 +244,31 @@ func TestARestoreKnowsOfTheFloor(t *testing.T) {
 				t.Errorf("%s: custodians are told that all is known until %s", name, known)
 			}
 		}
-		for log, keys := range map[string][]*datakey.Key{export: nil, disk: nil, filepath.Join(disk, journalDir): {first.rest.logs}} {
+		for log, keys := range map[string][]*datakey.Key{export: nil, disk: nil, filepath.Join(disk, datadir.JournalDir): {first.rest.Logs}} {
 			var said strings.Builder
-			r, err := openRestoration(w.spare(), older, []string{log}, &said, keys...)
+			r, err := recovery.Open(w.spare(), older, []string{log}, narrate.To(&said), keys...)
 			w.must(err)
-			if err := r.request("all burned", true, false, filepath.Join(t.TempDir(), "request")); !errors.Is(err, errGap) {
+			if _, err := r.Request("all burned", true, false, filepath.Join(t.TempDir(), "request")); !errors.Is(err, recovery.ErrGap) {
 				t.Errorf("%s is complete: %v", log, err)
 			}
-			if w.must(errors.Join(r.request("all burned", false, false, filepath.Join(t.TempDir(), "request")), r.close())); !strings.Contains(said.String(), errGap.Error()) {
+			_, err = r.Request("all burned", false, false, filepath.Join(t.TempDir(), "request"))
+			if w.must(errors.Join(err, r.Close())); !strings.Contains(said.String(), recovery.ErrGap.Error()) {
 				t.Errorf("%s: it says %q", log, &said)
 			}
 		}
 
 		// The node itself goes on in a new epoch, whose archive begins at the floor.
 		s := w.survivor("n1")
-		r, err := s.request("a test", true)
+		r, err := s.Request("a test", true)
 		w.must(err)
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
-		w.must(s.begin(signed))
+		w.must(s.Begin(signed))
 		w.leaves(s)
 		again := w.start("n1")
 		w.leader()
 		w.dropped(size(again), "n1")
-		events, err := archive.OpenEvents(w.archiveOf("n1"), again.rest.logs)
+		events, err := archive.OpenEvents(w.archiveOf("n1"), again.rest.Logs)
 		w.must(err)
 		if r, err := events.Verify("", w.believed(again)); err != nil || r.First == 0 {
 			t.Errorf("%+v, %v", r, err)

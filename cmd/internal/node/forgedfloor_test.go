@@ -10,6 +10,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 )
@@ -35,7 +36,7 @@ func TestASnapshotErasesNothing(t *testing.T) {
 		before := w.glob("n3", "*.seg")
 		w.must(victim.replica.Restore(io.NopCloser(&sent)))
 		time.Sleep(5 * time.Second) // of the bubble's clock
-		aside, _ := os.ReadDir(filepath.Join(w.config("n3").DataDir, journalDir, "evidence"))
+		aside, _ := os.ReadDir(filepath.Join(w.config("n3").DataDir, datadir.JournalDir, "evidence"))
 		if now := w.glob("n3", "*.seg"); len(now)+len(aside) < len(before) {
 			t.Errorf("%d segments before, %d now, %d in evidence; floor %d", len(before), len(now), len(aside), victim.journal.Floor().Leaf)
 		}

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -22,35 +22,27 @@ import (
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
-// mayFound says why this node is not to found a cluster; nil if it is.
-func mayFound(cfg config.Config) error {
-	_, err := LoadMembership(cfg.DataDir)
-	if errors.Is(err, errRestores) {
+// MayFound says why this node is not to found a cluster; nil if it is.
+func MayFound(cfg config.Config) error {
+	_, err := datadir.LoadMembership(cfg.DataDir)
+	if errors.Is(err, datadir.ErrRestores) {
 		return err
 	}
-	if !errors.Is(err, ErrNoCluster) {
+	if !errors.Is(err, datadir.ErrNoCluster) {
 		return errors.Join(fmt.Errorf("%s belongs to a cluster already; nothing was changed. If no administrator's certificate is valid any more, custodians appoint one: "+
 			"conclave ceremony appoint; while there is no master key yet: conclave init --again", cfg.DataDir), err)
 	}
 	if cfg.Join.TokenFile != "" {
 		return errors.New("join.token_file is set: this node is to join a cluster, not to found one")
 	}
-	return mayBegin(cfg)
-}
-
-// mayBegin: a cluster begins with one node, and somebody is to use its keys.
-func mayBegin(cfg config.Config) error {
-	if cfg.Witness {
-		return errors.New("witness: true is set, and a witness uses no keys: begin the cluster on another node, and let this one join")
-	}
-	return nil
+	return cfg.MayBegin()
 }
 
 // Init founds a cluster on this node: token, keys, authorities, the first log entry. It starts nothing; the entry is proposed at
 // the node's first start. It refuses to run twice. deliver gets the first administrator's certificate and the certificate (DER) of
 // the authority that signs nodes; if it fails there is no cluster.
 func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life time.Duration, deliver func(cert *x509.Certificate, ca []byte) error) (err error) {
-	if err := mayFound(cfg); err != nil {
+	if err := MayFound(cfg); err != nil {
 		return err
 	}
 	// An init that was interrupted after it made the token is taken up.
@@ -59,7 +51,7 @@ func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life 
 		return err
 	}
 	defer func() { err = errors.Join(err, token.Close()) }()
-	f, cert, err := members.Found(describe(cfg), token, dev, members.Administrator{Name: admin, Key: key, Life: life}, time.Now())
+	f, cert, err := members.Found(cfg.Member(), token, dev, members.Administrator{Name: admin, Key: key, Life: life}, time.Now())
 	if err != nil {
 		return err
 	}
@@ -68,29 +60,22 @@ func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life 
 	if err := saveFounding(cfg.DataDir, token, f.Entry); err != nil {
 		return err
 	}
-	if err := errors.Join(savePassing(cfg.DataDir, f.Authority), saveShown(filepath.Join(cfg.DataDir, CertificateFile), 0, f.Certificate)); err != nil {
+	if err := errors.Join(savePassing(cfg.DataDir, f.Authority), saveShown(filepath.Join(cfg.DataDir, datadir.CertificateFile), 0, f.Certificate)); err != nil {
 		return err
 	}
 	if err := deliver(cert, f.Authority.Certificate); err != nil {
 		return err
 	}
-	return saveMembership(cfg.DataDir, f.Membership)
-}
-
-func describe(cfg config.Config) members.Description {
-	return members.Description{
-		ID: fsm.NodeID(cfg.Node), Datacenter: cfg.Datacenter, ClusterAddr: cfg.Cluster.Advertise, APIAddr: cfg.API.Advertise,
-		Witness: cfg.Witness, Software: cli.Version(),
-	}
+	return datadir.SaveMembership(cfg.DataDir, f.Membership)
 }
 
 // found proposes the first entry once this node leads, and forgets it when the state shows it.
 func (n *node) found(ctx context.Context) error {
-	entry, err := readSealed(n.cfg.DataDir, foundingFile, n.rest.logs)
+	entry, err := datadir.ReadSealed(n.cfg.DataDir, datadir.FoundingFile, n.rest.Logs)
 	pending := err == nil
 	if !pending && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s, with which the cluster begins, is damaged: %w. If the cluster has ever answered, move only that file aside "+
-			"and start again. Otherwise move the data directory aside, and run conclave init again", foundingFile, err)
+			"and start again. Otherwise move the data directory aside, and run conclave init again", datadir.FoundingFile, err)
 	}
 	for pending && ctx.Err() == nil {
 		if n.replica.State().Initialised() {
@@ -109,7 +94,7 @@ func (n *node) found(ctx context.Context) error {
 		}
 	}
 	if !pending {
-		if err := os.Remove(filepath.Join(n.cfg.DataDir, foundingFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(filepath.Join(n.cfg.DataDir, datadir.FoundingFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -122,7 +107,7 @@ func (n *node) found(ctx context.Context) error {
 
 // Reissue makes another administrator's certificate before the genesis. The node does not run meanwhile, and the cluster records it at its next start.
 func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Duration, deliver func(cert *x509.Certificate, ca []byte) error) (err error) {
-	m, err := LoadMembership(cfg.DataDir)
+	m, err := datadir.LoadMembership(cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -131,7 +116,7 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 		return fmt.Errorf("%w; the node must be stopped for this", err)
 	}
 	defer func() { err = errors.Join(err, token.Close()) }()
-	if err := ownToken(token, m); err != nil {
+	if err := datadir.OwnToken(token, m); err != nil {
 		return err
 	}
 	if err := beforeGenesis(cfg.DataDir, token); err != nil {
@@ -141,14 +126,14 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 	if err != nil {
 		return err
 	}
-	ca, err := readPassing(filepath.Join(cfg.DataDir, passingFile))
+	ca, err := readPassing(filepath.Join(cfg.DataDir, datadir.PassingFile))
 	if err != nil {
 		return fmt.Errorf("the authority that this node founded the cluster with: %w", err)
 	}
 	if err := deliver(cert, ca.Certificate); err != nil {
 		return err
 	}
-	return wholefile.Replace(filepath.Join(cfg.DataDir, reissuedFile), cert.Raw)
+	return wholefile.Replace(filepath.Join(cfg.DataDir, datadir.ReissuedFile), cert.Raw)
 }
 
 // genesisWithin is in how many events a genesis is looked for: it says no sooner what the cluster says anyway.
@@ -156,11 +141,11 @@ const genesisWithin = 10_000
 
 // beforeGenesis looks into the node's own log, which may be behind: the cluster has the last word.
 func beforeGenesis(dataDir string, t hsm.Token) error {
-	key, err := logKeyOf(t)
+	key, err := datadir.LogKey(t)
 	if err != nil {
 		return err
 	}
-	j, err := openLog(dataDir, key)
+	j, err := datadir.OpenLog(dataDir, key)
 	if err != nil {
 		return err
 	}
@@ -179,7 +164,7 @@ func beforeGenesis(dataDir string, t hsm.Token) error {
 
 // recordReissued has the cluster record what Reissue made, and forgets the file when it has decided.
 func (n *node) recordReissued(ctx context.Context) error {
-	path := filepath.Join(n.cfg.DataDir, reissuedFile)
+	path := filepath.Join(n.cfg.DataDir, datadir.ReissuedFile)
 	der, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -201,4 +186,13 @@ func (n *node) recordReissued(ctx context.Context) error {
 		n.log.Info("another administrator's certificate is not recorded yet", "err", told)
 	}
 	return err
+}
+
+// saveFounding keeps the first entry until the node starts. It names the first administrator.
+func saveFounding(dir string, t hsm.Token, entry []byte) error {
+	key, err := datadir.LogKey(t)
+	if err != nil {
+		return err
+	}
+	return datadir.SaveSealed(dir, datadir.FoundingFile, key, entry)
 }

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -276,7 +277,7 @@ func must(t testing.TB, err error) {
 func TestAnInterruptedFoundingIsTakenUp(t *testing.T) {
 	p := withToken(t)
 	serial := p.serial()
-	if err := p.start(); !errors.Is(err, node.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") {
+	if err := p.start(); !errors.Is(err, datadir.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") {
 		t.Errorf("starting it as it is: %v", err)
 	}
 	p.write(p.cfg.HSM.PIN.File, "654321\n")
@@ -337,7 +338,7 @@ func TestAMembershipMustBeWhole(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p.write(p.file("membership.json"), c.text)
 			must(t, os.RemoveAll(p.file("notes"))) // which has a copy
-			if err := p.start(); err == nil || !strings.Contains(err.Error(), c.says) || errors.Is(err, node.ErrNoCluster) {
+			if err := p.start(); err == nil || !strings.Contains(err.Error(), c.says) || errors.Is(err, datadir.ErrNoCluster) {
 				t.Errorf("%v", err)
 			}
 		})
@@ -356,7 +357,7 @@ func TestANodeKeepsItsName(t *testing.T) {
 func TestAStartBeforeTheFounding(t *testing.T) {
 	p := newPlace(t)
 	err := p.start()
-	if !errors.Is(err, node.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") || !strings.Contains(err.Error(), "join.token_file") {
+	if !errors.Is(err, datadir.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") || !strings.Contains(err.Error(), "join.token_file") {
 		t.Errorf("%v", err)
 	}
 	if all := p.contents(); len(all) != 0 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/journal"
@@ -38,7 +39,7 @@ func (w *world) reads(id fsm.NodeID, name fsm.KeyName) bool {
 }
 
 func (w *world) logFolder(id fsm.NodeID) string {
-	return filepath.Join(w.config(id).DataDir, journalDir)
+	return filepath.Join(w.config(id).DataDir, datadir.JournalDir)
 }
 
 func (w *world) glob(id fsm.NodeID, pattern ...string) []string {
@@ -115,13 +116,13 @@ func TestARewrittenLogIsAnAlarm(t *testing.T) {
 func (w *world) rewrite(id fsm.NodeID, from, to string) {
 	w.t.Helper()
 	dir := w.logFolder(id)
-	old, err := journal.Open(dir, w.node(id).rest.logs)
+	old, err := journal.Open(dir, w.node(id).rest.Logs)
 	w.must(err)
 	recs, err := old.Read(0, int(old.Next()), 1<<30)
 	w.must(err)
 	w.must(old.Close())
 	w.must(os.RemoveAll(dir))
-	forged, err := journal.Open(dir, w.node(id).rest.logs)
+	forged, err := journal.Open(dir, w.node(id).rest.Logs)
 	w.must(err)
 	for _, r := range recs {
 		w.must(forged.Append(r.Leaf, bytes.ReplaceAll(r.Data, []byte(from), []byte(to))))

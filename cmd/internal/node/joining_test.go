@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -19,7 +20,7 @@ func (w *world) join(id fsm.NodeID, through *process) *process {
 	invitation := w.invite(id, through)
 	m, err := w.knock(id, token, invitation, through)
 	w.must(err)
-	w.must(saveMembership(w.config(id).DataDir, m))
+	w.must(datadir.SaveMembership(w.config(id).DataDir, m))
 	w.must(token.Close())
 	return w.start(id)
 }
@@ -42,7 +43,7 @@ func (p *process) fingerprint() cluster.Fingerprint { return sha256.Sum256(p.mem
 // knock is the new node's call.
 func (w *world) knock(id fsm.NodeID, token hsm.Token, t members.JoinToken, at *process) (members.Membership, error) {
 	w.t.Helper()
-	payload, err := members.JoinRequest(t, describe(w.config(id)), token)
+	payload, err := members.JoinRequest(t, w.config(id).Member(), token)
 	w.must(err)
 	raw, err := cluster.JoinCall(w.ctx(), w.net.Host(string(id)), at.cfg.Cluster.Advertise, at.fingerprint(), payload)
 	if err != nil {

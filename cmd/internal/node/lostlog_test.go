@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/replica"
@@ -75,7 +76,7 @@ func TestAPoorerClusterIsNotServed(t *testing.T) {
 			w.storage[id] = older[id]
 			if id != "n1" {
 				w.must(os.RemoveAll(w.logFolder(id)))
-				w.must(os.RemoveAll(filepath.Join(w.config(id).DataDir, notesDir)))
+				w.must(os.RemoveAll(filepath.Join(w.config(id).DataDir, datadir.NotesDir)))
 			}
 		}
 		for _, id := range []fsm.NodeID{"n2", "n3", "n1"} {

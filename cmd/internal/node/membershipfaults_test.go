@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -93,7 +94,7 @@ func (c *campaign) comeAgain(id fsm.NodeID) {
 	})
 	c.w.must(token.Close())
 	if admitted {
-		c.w.must(saveMembership(c.w.config(id).DataDir, membership))
+		c.w.must(datadir.SaveMembership(c.w.config(id).DataDir, membership))
 		c.w.start(id)
 		c.members.out, c.members.removal, c.members.gone = "", false, false
 		c.members.rounds.Add(1)

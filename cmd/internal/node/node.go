@@ -11,15 +11,17 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/space"
-	"github.com/conclave-vault/conclave/cmd/internal/backups"
+	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -29,6 +31,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/archive"
+	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -50,7 +53,8 @@ type node struct {
 	plain      *slog.Logger // for cluster, which names the node itself
 	disk       *space.Disk
 	token      token.Token
-	rest       atRest
+	rest       datadir.Keys
+	deposited  []byte // the backup key to which this process has sealed the log key
 	membership members.Membership
 	shown      *shown
 	written    atomic.Pointer[members.Membership] // the same as its file has it now, see followRecord
@@ -60,12 +64,12 @@ type node struct {
 	usageSync  func(*os.File) error // nil: an fsync
 	cluster    *cluster.Node
 	vault      *vault.Vault
-	backups    *backups.Schedule // nil: this node makes none
-	feeds      feed.Feeds        // one for each receiver
+	backups    *autobackup.Schedule // nil: this node makes none
+	feeds      feed.Feeds           // one for each receiver
 	alerts     *alert.Watch
 	api        *transport.Server
 	archiver   *archive.Archiver // nil: this node has no archive
-	health     *health
+	health     *nodesocket.Server
 	tracer     *traces.Tracer // nil: tracing is off
 	epochs     epochs
 	fatal      chan error
@@ -91,11 +95,11 @@ func (n *node) openToken(context.Context) (err error) {
 	if err := datadir.Check(n.cfg.DataDir); err != nil { // before anything is repaired or created
 		return err
 	}
-	if err := mendMembership(n.cfg.DataDir); err != nil {
+	if err := datadir.MendMembership(n.cfg.DataDir); err != nil {
 		return fmt.Errorf("membership: %w", err)
 	}
-	_, member := LoadMembership(n.cfg.DataDir)
-	stranger := errors.Is(member, ErrNoCluster)
+	_, member := datadir.LoadMembership(n.cfg.DataDir)
+	stranger := errors.Is(member, datadir.ErrNoCluster)
 	if stranger && n.cfg.Join.TokenFile != "" {
 		var made bool
 		if made, err = token.MakePIN(n.cfg); made {
@@ -110,8 +114,8 @@ func (n *node) openToken(context.Context) (err error) {
 	if stranger && errors.Is(err, fs.ErrNotExist) {
 		return member // what else is missing comes with joining
 	}
-	if _, lost := os.Stat(TokenPath(n.cfg.DataDir)); errors.Is(err, hsm.ErrTokenDamaged) || err != nil && !stranger && n.cfg.HSM.Type == config.SoftType && errors.Is(lost, fs.ErrNotExist) {
-		return fmt.Errorf("this node's keys: %w; %s", err, tokenBack)
+	if _, lost := os.Stat(datadir.TokenPath(n.cfg.DataDir)); errors.Is(err, hsm.ErrTokenDamaged) || err != nil && !stranger && n.cfg.HSM.Type == config.SoftType && errors.Is(lost, fs.ErrNotExist) {
+		return fmt.Errorf("this node's keys: %w; %s", err, datadir.TokenBack)
 	}
 	if err != nil {
 		return err
@@ -129,16 +133,16 @@ func (n *node) openDisk(context.Context) (err error) {
 }
 
 func (n *node) openJournal(context.Context) (err error) {
-	if err := ownToken(n.token, n.membership); err != nil {
+	if err := datadir.OwnToken(n.token, n.membership); err != nil {
 		return err
 	}
-	if n.rest, err = openAtRest(n.token); err != nil {
+	if n.rest, err = datadir.OpenKeys(n.token); err != nil {
 		return err
 	}
-	if err := settleEvents(n.cfg.DataDir, raftStorage(n.cfg), n.rest); err != nil {
+	if err := datadir.SettleEvents(n.cfg.DataDir, datadir.RaftStorage(n.cfg.DataDir), n.rest); err != nil {
 		return fmt.Errorf("finishing the beginning of an epoch: %w", err)
 	}
-	n.journal, err = openLog(n.cfg.DataDir, n.rest.logs)
+	n.journal, err = datadir.OpenLog(n.cfg.DataDir, n.rest.Logs)
 	if err != nil {
 		return err
 	}
@@ -179,14 +183,14 @@ func (n *node) openCluster(context.Context) error {
 
 func (n *node) openUsage(boot string) (err error) {
 	n.usage, err = usage.Open(usage.Config{
-		Dir: filepath.Join(n.cfg.DataDir, usageDir), Key: n.rest.logs, Node: n.cfg.Node, Boot: boot, MaxBytes: int64(n.cfg.UsageLog.MaxMiB) << 20, Now: time.Now, Logger: n.log, Disk: n.disk, Sync: n.usageSync,
+		Dir: filepath.Join(n.cfg.DataDir, datadir.UsageDir), Key: n.rest.Logs, Node: n.cfg.Node, Boot: boot, MaxBytes: int64(n.cfg.UsageLog.MaxMiB) << 20, Now: time.Now, Logger: n.log, Disk: n.disk, Sync: n.usageSync,
 	})
 	return err
 }
 
 // clusterConfig says what this node is to the cluster; a new process each time it is called.
 func (n *node) clusterConfig() (cluster.Config, error) {
-	_, err := os.Stat(filepath.Join(n.cfg.DataDir, foundingFile))
+	_, err := os.Stat(filepath.Join(n.cfg.DataDir, datadir.FoundingFile))
 	founding := err == nil
 	gossip, err := n.gossip()
 	if err != nil {
@@ -195,14 +199,14 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	n.boot = seal.NewBoot()
 	cfg := cluster.Config{
 		ID: cluster.NodeID(n.cfg.Node), ClusterID: n.membership.ClusterID, Boot: n.boot.ID(),
-		DataDir: filepath.Join(n.cfg.DataDir, clusterDir), Notes: filepath.Join(n.cfg.DataDir, notesDir), Recorded: n.replica.Recorded(), Bind: n.cfg.Cluster.Bind, Advertise: n.cfg.Cluster.Advertise,
+		DataDir: filepath.Join(n.cfg.DataDir, datadir.ClusterDir), Notes: filepath.Join(n.cfg.DataDir, datadir.NotesDir), Recorded: n.replica.Recorded(), Bind: n.cfg.Cluster.Bind, Advertise: n.cfg.Cluster.Advertise,
 		Key: n.token.Identity(), FSM: n.replica, Applied: n.replica.Applied, Floor: n.replica.Floor, Members: n.members, Reach: n.reach, History: n.replica,
 		Fenceable: func(index uint64) string { return n.replica.State().Barriers().Key(index) },
 		Fence:     func(subject string, index uint64) error { return n.vault.Crypto.Fence(subject, index) },
 		Available: func() bool { return n.replica.State().Barriers().HasAvailable() },
-		Addresses: addresses(n.cfg), Handler: n.handlePeer, JoinHandler: n.handleJoin, Bootstrap: founding,
+		Addresses: n.cfg.PeerAddresses(), Handler: n.handlePeer, JoinHandler: n.handleJoin, Bootstrap: founding,
 		Succession: func(machine func([]byte) bool) []byte { return epoch.SuccessionOf(n.replica.State(), machine) }, Succeeded: n.succeeded,
-		Sealer: n.rest.ring, EraseEvery: n.cfg.Snap.EraseEvery, EraseNow: func() bool { return n.vault.AwaitsErasure() },
+		Sealer: n.rest.Ring, EraseEvery: n.cfg.Snap.EraseEvery, EraseNow: func() bool { return n.vault.AwaitsErasure() },
 		Disk: n.disk, SnapshotThreshold: n.cfg.Snap.Threshold, TrailingLogs: n.cfg.Snap.TrailingLogs,
 		PreferLeader: n.cfg.PreferLeader, SnapshotInterval: n.cfg.Snap.Interval, Gossip: gossip, Logger: n.plain, Refused: n.refusedPeer,
 	}
@@ -211,7 +215,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	}
 	cfg.IntroducedAt = n.membership.Index
 	if n.cfg.Network == "wan" {
-		cfg.Timers, cfg.Lease = cluster.WAN(), wanLease()
+		cfg.Timers, cfg.Lease = cluster.WAN(), config.WANLease()
 	}
 	return cfg, nil
 }
@@ -254,14 +258,6 @@ func (n *node) reach(index uint64) lease.Kind {
 	return lease.Serving
 }
 
-func addresses(cfg config.Config) map[cluster.NodeID]string {
-	moved := map[cluster.NodeID]string{}
-	for id, addr := range cfg.Peers {
-		moved[cluster.NodeID(id)] = addr
-	}
-	return moved
-}
-
 func (n *node) handlePeer(ctx context.Context, from cluster.NodeID, kind string, payload []byte) ([]byte, error) {
 	return n.vault.Control.HandlePeer(ctx, fsm.NodeID(from), kind, payload)
 }
@@ -276,12 +272,12 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Node: fsm.NodeID(n.cfg.Node), Boot: boot, Version: n.version, ClusterAddr: n.cfg.Cluster.Advertise, APIAddr: n.cfg.API.Advertise,
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
-		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, restartFile), SealBoot: n.boot, Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
+		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, datadir.RestartFile), SealBoot: n.boot, Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
 	}
 	cfg.Erase, cfg.Erased = n.erase, n.erased
 	n.archiver, cfg.LogsTrouble = n.newArchiver(), n.logsTrouble
 	if n.cfg.Backup.Wanted() {
-		n.backups = backups.NewSchedule(n.cfg.Backup, n.cfg.Node, filepath.Join(n.cfg.DataDir, backupFile), n.log)
+		n.backups = autobackup.NewSchedule(n.cfg.Backup, n.cfg.Node, filepath.Join(n.cfg.DataDir, datadir.BackupFile), n.log)
 		cfg.Backups = n.backups.Status
 	}
 	if n.feeds = n.newFeeds(); len(n.feeds) > 0 {
@@ -322,19 +318,19 @@ func (n *node) answers() *transport.Health {
 
 // openHealth comes last: a node that is still joining is not well yet.
 func (n *node) openHealth(context.Context) error {
-	self, err := describe(n.cfg).Describe(n.token)
+	self, err := n.cfg.Member().Describe(n.token)
 	if err != nil {
 		return err
 	}
-	l, err := listenHealth(n.cfg.DataDir)
+	l, err := nodesocket.Listen(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	n.health = newHealth(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
-	n.health.disk, n.health.words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
-	n.health.logs = n.logsTrouble
-	n.health.servePIN(n.token, n.log)
-	n.health.serveLogKey(n.token, n.log)
+	n.health = nodesocket.New(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
+	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
+	n.health.Logs = n.logsTrouble
+	n.health.ServePIN(n.token, n.log)
+	n.health.ServeLogKey(n.token, n.log)
 	return nil
 }
 
@@ -416,7 +412,7 @@ func (p *part) stop() error {
 
 func (n *node) close() {
 	if n.health != nil {
-		if err := os.Remove(filepath.Join(n.cfg.DataDir, healthFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(filepath.Join(n.cfg.DataDir, datadir.HealthFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			n.log.Warn("removing the health socket", "err", err)
 		}
 	}
@@ -441,4 +437,23 @@ func (n *node) close() {
 	if n.place != nil {
 		_ = n.place.Close() // nothing was written
 	}
+}
+
+// wordsAt returns nodesocket.HealthReport.Words.
+func wordsAt(s *fsm.State, self fsm.RosterNode, now time.Time) (words []string) {
+	var rosters []fsm.Roster
+	for _, c := range s.Ceremonies().All("") {
+		if c.Purpose.Deals() && c.EndedAt.IsZero() && now.Before(c.ExpiresAt.Time()) {
+			rosters = append(rosters, c.Roster)
+		}
+	}
+	if inForce, _ := s.Roster(); len(rosters) == 0 {
+		rosters = append(rosters, inForce)
+	}
+	for _, r := range rosters {
+		if slices.ContainsFunc(r.Nodes, self.Equal) {
+			words = append(words, ceremony.Words(fsm.RosterHash(r), " "))
+		}
+	}
+	return words
 }

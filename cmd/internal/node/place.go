@@ -8,12 +8,14 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 )
 
 // lockPlace locks the directory of the lifecycle log until the process ends, and names that lock. So a later process with the same name knows that this one has ended.
 // A lock says something only within one running kernel, so the name has the kernel's boot id: an image of the disk, started elsewhere, has all the rest. Empty: nothing is known.
 func (n *node) lockPlace() string {
-	dir, err := os.Open(filepath.Join(n.cfg.DataDir, journalDir))
+	dir, err := os.Open(filepath.Join(n.cfg.DataDir, datadir.JournalDir))
 	var info os.FileInfo
 	if err == nil {
 		n.place = dir

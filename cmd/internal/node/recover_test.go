@@ -14,32 +14,35 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // survivor opens what a killed node has left.
-func (w *world) survivor(id fsm.NodeID) *survivor {
+func (w *world) survivor(id fsm.NodeID) *recovery.Survivor {
 	w.t.Helper()
 	w.rejoin(id) // the machine has its network
 	dir := w.config(id).DataDir
 	t, err := soft.Open(filepath.Join(dir, token.SoftFile), pin, cheap)
 	w.must(err)
-	s := &survivor{
-		dir: dir, self: id, token: t, storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, notesDir)}, network: w.net.Host(string(id)), lease: lease.Default(),
+	s := &recovery.Survivor{
+		Dir: dir, Self: id, Token: t, Storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, datadir.NotesDir)}, Network: w.net.Host(string(id)), Lease: lease.Default(),
 	}
-	w.must(s.open())
+	w.must(s.Open())
 	return s
 }
 
-func (w *world) leaves(s *survivor) {
+func (w *world) leaves(s *recovery.Survivor) {
 	w.t.Helper()
-	w.must(errors.Join(s.close(), s.token.Close()))
+	w.must(errors.Join(s.Close(), s.Token.Close()))
 }
 
 // answers are those of as many custodians as the threshold, by way of text files.
@@ -93,32 +96,32 @@ func TestASurvivorGoesOn(t *testing.T) {
 
 		w.restart("n1")
 		s := w.survivor("n3")
-		if err := s.judge(s.ask(w.ctx())); !errors.Is(err, ErrLives) || !strings.Contains(err.Error(), "n1") {
+		if err := s.Judge(s.Ask(w.ctx())); !errors.Is(err, recovery.ErrLives) || !strings.Contains(err.Error(), "n1") {
 			t.Errorf("with n1 there is a majority: %v", err)
 		}
-		some := []word{{node: "n1", Standing: cluster.Standing{Votes: true}}}
+		some := []recovery.Reply{{Node: "n1", Standing: cluster.Standing{Votes: true}}}
 		for _, id := range []fsm.NodeID{"n2", "n4", "n5"} { // two of them joined, and never voted
-			some = append(some, word{node: id, err: cluster.ErrUnreachable})
+			some = append(some, recovery.Reply{Node: id, Err: cluster.ErrUnreachable})
 		}
-		if err := s.judge(some); !errors.Is(err, ErrLives) {
+		if err := s.Judge(some); !errors.Is(err, recovery.ErrLives) {
 			t.Errorf("two of three voters, among five members: %v", err)
 		}
 		for _, err := range []error{fmt.Errorf("%w: %w: unimplemented", cluster.ErrUnreachable, cluster.ErrOutcomeUnknown), context.DeadlineExceeded} {
-			if err := s.judge([]word{{node: "n1", err: err}}); !errors.Is(err, ErrLives) || !strings.Contains(err.Error(), "n1") {
+			if err := s.Judge([]recovery.Reply{{Node: "n1", Err: err}}); !errors.Is(err, recovery.ErrLives) || !strings.Contains(err.Error(), "n1") {
 				t.Errorf("n1 runs, and says nothing: %v", err)
 			}
 		}
 		w.kill("n1")
 		w.rejoin("n3")
-		w.must(s.judge(s.ask(w.ctx())))
-		r, err := s.request("n1 and n2 burnt", false)
+		w.must(s.Judge(s.Ask(w.ctx())))
+		r, err := s.Request("n1 and n2 burnt", false)
 		w.must(err)
 		if text := r.Describe(); !strings.Contains(text, "n1, n2") || !strings.Contains(text, "are held") {
 			t.Errorf("custodians read:\n%s", text)
 		}
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
-		w.must(s.begin(signed))
+		w.must(s.Begin(signed))
 		w.leaves(s)
 
 		former := w.admin
@@ -169,10 +172,10 @@ func (w *world) givenUp(ids ...fsm.NodeID) {
 				return false
 			}
 		})
-		if !errors.Is(p.err, ErrGivenUp) || !strings.Contains(p.err.Error(), "conclave node token "+string(id)) {
+		if !errors.Is(p.err, datadir.ErrGivenUp) || !strings.Contains(p.err.Error(), "conclave node token "+string(id)) {
 			w.t.Errorf("%s ended with: %v", id, p.err)
 		}
-		if _, err := w.launch(id, p.host); !errors.Is(err, ErrGivenUp) {
+		if _, err := w.launch(id, p.host); !errors.Is(err, datadir.ErrGivenUp) {
 			w.t.Errorf("%s starts again: %v", id, err)
 		}
 	}
@@ -188,11 +191,11 @@ func TestTheGivenUpElectNobody(t *testing.T) {
 			w.kill(id)
 		}
 		s := w.survivor("n3")
-		r, err := s.request("n1 and n2 burnt", true)
+		r, err := s.Request("n1 and n2 burnt", true)
 		w.must(err)
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
-		w.must(s.begin(signed))
+		w.must(s.Begin(signed))
 		w.leaves(s)
 		w.start("n3")
 		w.leader("n3")
@@ -226,7 +229,7 @@ func TestAnOldWordEndsNobody(t *testing.T) {
 			w.kill(id)
 		}
 		s := w.survivor("n3")
-		r, err := s.request("n1 and n2 burnt", true)
+		r, err := s.Request("n1 and n2 burnt", true)
 		w.must(err)
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
@@ -241,7 +244,7 @@ func TestAnOldWordEndsNobody(t *testing.T) {
 
 		w.storage["n3"] = disk
 		s = w.survivor("n3")
-		w.must(s.begin(signed))
+		w.must(s.Begin(signed))
 		w.leaves(s)
 		n3 := w.start("n3")
 		w.leader("n3")
@@ -277,11 +280,11 @@ func TestTwoSurvivorsBecomeOne(t *testing.T) {
 		}
 		for _, id := range []fsm.NodeID{"n2", "n3"} { // n3 last
 			s := w.survivor(id)
-			r, err := s.request("the others burnt", true)
+			r, err := s.Request("the others burnt", true)
 			w.must(err)
 			signed, err := r.Signed(w.answers(r))
 			w.must(err)
-			w.must(s.begin(signed))
+			w.must(s.Begin(signed))
 			w.leaves(s)
 			time.Sleep(time.Second)
 		}
@@ -306,19 +309,26 @@ func TestAnInterruptedRecoveryLeavesOldOrNew(t *testing.T) {
 				w.create(first, "pay", hsm.Ed25519)
 				w.kill("n1")
 				s := w.survivor("n1")
-				r, err := s.request("a drill", true)
+				r, err := s.Request("a drill", true)
 				w.must(err)
 				signed, err := r.Signed(w.answers(r))
 				w.must(err)
-				w.must(s.apply(s.remains.Next(), signed, "spiffe://c/node/n1"))
-				next := s.state()
-				w.must(pendingOf(next, s.late).save(s.dir, s.rest.logs))
+				machine := fsm.Continue(s.State())
+				w.must(s.Close())
+				rest, err := datadir.OpenKeys(s.Token)
+				w.must(err)
+				remains, err := cluster.OpenRemains(s.Storage)
+				w.must(err)
+				result, events := machine.ApplyAlone(remains.Next(), fsm.Entry{Command: signed, Actor: "spiffe://c/node/n1", Time: fsm.TimeOf(time.Now())})
+				w.must(control.Refusal(result))
+				next := machine.Publish()
+				w.must(datadir.PendingOf(next, events).Save(s.Dir, rest.Logs))
 				if begun {
 					self, _ := next.Node("n1")
-					w.must(s.remains.Begin(cluster.Member{ID: "n1", Addr: self.ClusterAddr, Key: self.IdentityKey}, next.Applied(), next.WriteSnapshot))
+					w.must(remains.Begin(cluster.Member{ID: "n1", Addr: self.ClusterAddr, Key: self.IdentityKey}, next.Applied(), next.WriteSnapshot))
 				}
-				w.must(s.close())
-				w.must(settleEvents(s.dir, s.storage, s.rest)) // as a start does
+				w.must(remains.Close())
+				w.must(datadir.SettleEvents(s.Dir, s.Storage, rest)) // as a start does
 				w.leaves(s)
 				n1 := w.restart("n1")
 				w.leader()

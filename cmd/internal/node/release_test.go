@@ -1,22 +1,18 @@
 package node
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/release/releasetest"
-	"github.com/conclave-vault/conclave/vault/backup"
 )
 
 // TestANodeNotesItsFeatureLevel: the note is how an older release recognises the directory, also as --log of a restore.
@@ -25,7 +21,7 @@ func TestANodeNotesItsFeatureLevel(t *testing.T) {
 		first := w.unsealed(1)
 		saved, _ := w.save(first)
 		dir := w.config("n1").DataDir
-		note := filepath.Join(dir, notesDir, "feature-level")
+		note := filepath.Join(dir, datadir.NotesDir, "feature-level")
 		w.within(time.Minute, "the level is noted", func() bool {
 			text, err := os.ReadFile(note)
 			return err == nil && string(text) == string(store.WithSum(fmt.Append(nil, first.replica.State().FeatureLevel())))
@@ -33,7 +29,7 @@ func TestANodeNotesItsFeatureLevel(t *testing.T) {
 		w.stop("n1")
 		w.must(os.WriteFile(note, store.WithSum(fmt.Append(nil, fsm.FeatureLevel+1)), 0o600))
 		before := filesIn(t, dir)
-		_, err := openRestoration(w.spare(), saved, []string{dir}, io.Discard)
+		_, err := recovery.Open(w.spare(), saved, []string{dir}, nil)
 		releasetest.Refused(t, "the directory as --log", err, nil)
 		if after := filesIn(t, dir); !maps.Equal(before, after) {
 			t.Errorf("the directory had %v, and has %v", before, after)
@@ -42,18 +38,4 @@ func TestANodeNotesItsFeatureLevel(t *testing.T) {
 		w.start("n1")
 		w.settled()
 	})
-}
-
-func TestARestoreIdentifiesALogOfF15aee9(t *testing.T) {
-	dir := filepath.Join(legacytest.Unpack(t), "n1", "data")
-	before := filesIn(t, dir)
-	for _, log := range []string{dir, filepath.Join(dir, journalDir)} {
-		_, err := openLater(log, backup.Manifest{}, nil)
-		if !errors.Is(err, datadir.ErrOlder) || !strings.Contains(err.Error(), "release f15aee9") {
-			t.Errorf("--log %s: %v", log, err)
-		}
-	}
-	if after := filesIn(t, dir); !maps.Equal(before, after) {
-		t.Errorf("the directory had %v, and has %v", before, after)
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -128,7 +129,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 				}
 				w.start("n3")
 				w.staysSealed("n3", why)
-				if _, err := os.Stat(filepath.Join(w.config("n3").DataDir, restartFile)); err == nil {
+				if _, err := os.Stat(filepath.Join(w.config("n3").DataDir, datadir.RestartFile)); err == nil {
 					t.Error("the restart file is still there")
 				}
 			})
@@ -140,7 +141,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 func TestANodeGetsAnotherRestartKeyAfterADrain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
-		path := filepath.Join(w.config("n3").DataDir, restartFile)
+		path := filepath.Join(w.config("n3").DataDir, datadir.RestartFile)
 		before, err := os.ReadFile(path)
 		w.must(err)
 		w.must(w.reorder(w.ctx(), w.node("n1"), "n3", members.NodeDrain))
@@ -163,7 +164,7 @@ func TestANodeGetsAnotherRestartKeyAfterADrain(t *testing.T) {
 func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
-		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, restartFile))
+		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, datadir.RestartFile))
 		w.must(err)
 		file, err := ceremony.DecodeRestartFile(text)
 		w.must(err)
@@ -222,7 +223,7 @@ func TestADeviceThatIsGoneForAMinuteNeedsNobody(t *testing.T) {
 func TestANodeThatWasSilencedTellsOfItsCopy(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
-		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, restartFile))
+		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, datadir.RestartFile))
 		w.must(err)
 		file, err := ceremony.DecodeRestartFile(text)
 		w.must(err)

@@ -9,17 +9,22 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -41,10 +46,11 @@ func (w *world) spare() config.Config {
 // asked makes a request as the command does, and reads it back.
 func (w *world) asked(cfg config.Config, saved string, logs []string, complete, rehearsal bool) epoch.Request {
 	w.t.Helper()
-	r, err := openRestoration(cfg, saved, logs, io.Discard)
+	r, err := recovery.Open(cfg, saved, logs, nil)
 	w.must(err)
 	out := filepath.Join(w.t.TempDir(), "request")
-	w.must(errors.Join(r.request("all burned", complete, rehearsal, out), r.close()))
+	_, err = r.Request("all burned", complete, rehearsal, out)
+	w.must(errors.Join(err, r.Close()))
 	text, err := os.ReadFile(out)
 	w.must(err)
 	q, err := epoch.ParseRequest(text)
@@ -87,23 +93,42 @@ func (w *world) saveRestrictions(p *process, since uint64) (path string) {
 	return path
 }
 
+// unplugged is a network in which nobody answers.
+type unplugged struct{ cluster.Network }
+
+func (unplugged) Dial(context.Context, string) (net.Conn, error) { return nil, syscall.ENETUNREACH }
+
+// restore finishes a restoration. Unless it was given a network, it does not find the world's nodes.
+func (w *world) restore(r *recovery.Restoration, answers []string) error {
+	if r.Network == nil {
+		r.Network = unplugged{}
+	}
+	_, err := r.Restore(w.ctx(), answers)
+	return err
+}
+
 // restored is the state with which the cluster would go on. The machine is a spare one again.
 func (w *world) restored(saved string, logs []string, complete bool) *fsm.State {
 	w.t.Helper()
 	cfg := w.spare()
 	files := w.answerFiles(w.asked(cfg, saved, logs, complete, false))
-	r, err := openRestoration(cfg, saved, logs, io.Discard)
+	r, err := recovery.Open(cfg, saved, logs, nil)
 	w.must(err)
-	w.must(errors.Join(r.restore(files), r.close()))
+	w.must(errors.Join(w.restore(r, files), r.Close()))
 	t, err := token.Open(cfg, logger())
 	w.must(err)
-	s := &survivor{dir: cfg.DataDir, self: "n9", token: t, storage: raftStorage(cfg)}
-	w.must(s.open())
-	state := s.state()
-	if root, err := tlog.TreeHash(int64(s.journal.TreeSize()), s.journal.Hashes()); err != nil || root != state.Tree().Root {
+	s := &recovery.Survivor{Dir: cfg.DataDir, Self: "n9", Token: t, Storage: datadir.RaftStorage(cfg.DataDir)}
+	w.must(s.Open())
+	state := s.State()
+	w.must(s.Close())
+	key, err := datadir.LogKey(t)
+	w.must(err)
+	log, err := datadir.OpenLog(cfg.DataDir, key)
+	w.must(err)
+	if root, err := tlog.TreeHash(int64(log.TreeSize()), log.Hashes()); err != nil || root != state.Tree().Root {
 		w.t.Errorf("the restored node's log is not its state's: %v", err)
 	}
-	w.must(errors.Join(s.close(), t.Close(), os.RemoveAll(cfg.DataDir)))
+	w.must(errors.Join(log.Close(), t.Close(), os.RemoveAll(cfg.DataDir)))
 	return state
 }
 
@@ -187,11 +212,11 @@ func TestASecondLossForgetsNothing(t *testing.T) {
 		saved, since := w.save(first)
 		w.kill("n1")
 		s := w.survivor("n1")
-		r, err := s.request("n2 burnt", false)
+		r, err := s.Request("n2 burnt", false)
 		w.must(err)
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
-		w.must(s.begin(signed))
+		w.must(s.Begin(signed))
 		w.leaves(s)
 		n1 := w.restart("n1")
 		w.leader()
@@ -220,7 +245,7 @@ func TestOldDisksAreOnlyRead(t *testing.T) {
 		for _, name := range []fsm.KeyName{"a", "b"} {
 			disks = append(disks, filepath.Join(w.dir, "disk-"+string(name)))
 			w.must(os.CopyFS(disks[len(disks)-1], os.DirFS(w.config("n1").DataDir)))
-			j, err := openLog(disks[len(disks)-1], first.rest.logs)
+			j, err := datadir.OpenLog(disks[len(disks)-1], first.rest.Logs)
 			w.must(err)
 			state := first.replica.State()
 			_, events := fsm.Continue(state).ApplyAlone(state.Applied()+1, fsm.Entry{Command: fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"}, Actor: w.admin.ID, Time: fsm.TimeOf(time.Now())})
@@ -241,9 +266,9 @@ func TestOldDisksAreOnlyRead(t *testing.T) {
 		}
 
 		files := w.answerFiles(w.asked(w.spare(), saved, disks, true, false))
-		r, err := openRestoration(w.spare(), saved, disks[:1], io.Discard)
+		r, err := recovery.Open(w.spare(), saved, disks[:1], nil)
 		w.must(err)
-		if err := errors.Join(r.restore(files), r.close()); err == nil || !strings.Contains(err.Error(), "other files of --log") {
+		if err := errors.Join(w.restore(r, files), r.Close()); err == nil || !strings.Contains(err.Error(), "other files of --log") {
 			t.Errorf("with one disk, when custodians were asked about two: %v", err)
 		}
 	})
@@ -277,11 +302,11 @@ func TestNobodyFoundsAClusterWhereOneIsToComeBack(t *testing.T) {
 		saved, _ := w.save(w.unsealed(1))
 		cfg := w.spare()
 		w.asked(cfg, saved, nil, false, true)
-		if err := mayFound(cfg); err != nil {
+		if err := MayFound(cfg); err != nil {
 			t.Errorf("after a rehearsal: %v", err)
 		}
 		w.asked(cfg, saved, nil, false, false)
-		for command, err := range map[string]error{"init": mayFound(cfg), "server": Run(w.ctx(), cfg, "test", slog.New(slog.DiscardHandler))} {
+		for command, err := range map[string]error{"init": MayFound(cfg), "server": Run(w.ctx(), cfg, "test", slog.New(slog.DiscardHandler))} {
 			if err == nil || !strings.Contains(err.Error(), "conclave restore") {
 				t.Errorf("%s: %v", command, err)
 			}
@@ -298,14 +323,14 @@ func TestAnInterruptedRestoreIsRunAgain(t *testing.T) {
 		q := w.asked(cfg, saved, nil, true, false)
 		files := w.answerFiles(q)
 		for again := range 2 {
-			r, err := openRestoration(cfg, saved, nil, io.Discard)
+			r, err := recovery.Open(cfg, saved, nil, nil)
 			w.must(err)
-			w.must(errors.Join(r.restore(files), r.close()))
+			w.must(errors.Join(w.restore(r, files), r.Close()))
 			if again == 0 { // as if it had ended before the last step
-				w.must(errors.Join(os.Remove(filepath.Join(cfg.DataDir, membershipFile)), os.RemoveAll(filepath.Join(cfg.DataDir, notesDir)), keepRequest(cfg.DataDir, q)))
+				w.must(errors.Join(os.Remove(filepath.Join(cfg.DataDir, datadir.MembershipFile)), os.RemoveAll(filepath.Join(cfg.DataDir, datadir.NotesDir)), datadir.KeepRequest(cfg.DataDir, q)))
 			}
 		}
-		if _, err := openRestoration(cfg, saved, nil, io.Discard); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+		if _, err := recovery.Open(cfg, saved, nil, nil); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("over a node: %v", err)
 		}
 	})
@@ -327,24 +352,24 @@ func TestARehearsalSaysWhichKeyDoesNotOpen(t *testing.T) {
 		for _, interrupted := range []bool{false, true} {
 			q := w.asked(cfg, saved, nil, false, true)
 			files := w.answerFiles(q)
-			r, err := openRestoration(cfg, saved, nil, io.Discard)
+			r, err := recovery.Open(cfg, saved, nil, nil)
 			w.must(err)
-			if _, err := r.rehearse(w.ctx(), files[:1]); !errors.Is(err, epoch.ErrTooFew) {
+			if _, err := r.Rehearse(w.ctx(), files[:1]); !errors.Is(err, epoch.ErrTooFew) {
 				t.Errorf("one custodian: %v", err)
 			}
-			if err := r.restore(files); !errors.Is(err, epoch.ErrAnswer) || !strings.Contains(err.Error(), "without --rehearse") {
+			if err := w.restore(r, files); !errors.Is(err, epoch.ErrAnswer) || !strings.Contains(err.Error(), "without --rehearse") {
 				t.Errorf("a cluster begins with a rehearsal's answers: %v", err)
 			}
 			ctx, cancel := context.WithCancel(w.ctx())
 			if interrupted {
 				cancel()
 			}
-			done, err := r.rehearse(ctx, files)
+			done, err := r.Rehearse(ctx, files)
 			cancel()
-			if interrupted != errors.Is(err, context.Canceled) || !interrupted && (err != nil || len(done.Failed) != 1 || done.Failed[0].Key != "broken" || done.Opened != done.Keys-1 || kind.ExitCode(done.judged()) != kind.ExitNotVerified) {
+			if interrupted != errors.Is(err, context.Canceled) || !interrupted && (err != nil || len(done.Failed) != 1 || done.Failed[0].Key != "broken" || done.Opened != done.Keys-1 || kind.ExitCode(done.Err()) != kind.ExitNotVerified) {
 				t.Errorf("interrupted %t: %+v, %v", interrupted, done, err)
 			}
-			w.must(r.close())
+			w.must(r.Close())
 			if left, err := os.ReadDir(cfg.DataDir); err != nil || len(left) != 0 {
 				t.Errorf("it leaves %v, %v", left, err)
 			}
@@ -375,19 +400,16 @@ func TestARestoreAsksForEveryNode(t *testing.T) {
 		if given := q.GivenUp(); !slices.Equal(given, []fsm.NodeID{"n1", "n4"}) {
 			t.Errorf("custodians are asked whether %q are off", given)
 		}
-		r, err := openRestoration(cfg, saved, logs, io.Discard)
+		r, err := recovery.Open(cfg, saved, logs, nil)
 		w.must(err)
-		if err := r.request("a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil || !strings.Contains(err.Error(), "another data directory") {
+		if _, err := r.Request("a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil || !strings.Contains(err.Error(), "another data directory") {
 			t.Errorf("a rehearsal over a request in earnest: %v", err)
 		}
-		r.members = func(s *survivor) error {
-			s.network = w.net.Host("n9")
-			return s.nobodyAnswers(w.ctx())
-		}
-		if err := r.restore(w.answerFiles(q)); !errors.Is(err, ErrLives) || !strings.Contains(err.Error(), "n1") {
+		r.Network = w.net.Host("n9")
+		if err := w.restore(r, w.answerFiles(q)); !errors.Is(err, recovery.ErrLives) || !strings.Contains(err.Error(), "n1") {
 			t.Errorf("a node of the backup runs: %v", err)
 		}
-		w.must(r.close())
+		w.must(r.Close())
 	})
 }
 
@@ -404,15 +426,12 @@ func TestARestoreFindsWhoHasJoinedAnew(t *testing.T) {
 		w.kill("n2")
 		cfg := w.spare()
 		files := w.answerFiles(w.asked(cfg, saved, nil, true, false))
-		r, err := openRestoration(cfg, saved, nil, io.Discard)
+		r, err := recovery.Open(cfg, saved, nil, nil)
 		w.must(err)
-		r.members = func(s *survivor) error {
-			s.network = w.net.Host("n9")
-			return s.nobodyAnswers(w.ctx())
-		}
-		if err := r.restore(files); !errors.Is(err, ErrLives) || !strings.Contains(err.Error(), "n3") {
+		r.Network = w.net.Host("n9")
+		if err := w.restore(r, files); !errors.Is(err, recovery.ErrLives) || !strings.Contains(err.Error(), "n3") {
 			t.Errorf("a node that has joined anew runs: %v", err)
 		}
-		w.must(r.close())
+		w.must(r.Close())
 	})
 }

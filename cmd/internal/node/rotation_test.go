@@ -22,6 +22,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -344,10 +345,10 @@ func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
 			}
 			cfg := w.spare()
 			answers := w.answerFiles(w.asked(cfg, saved, nil, false, true))
-			r, err := openRestoration(cfg, saved, nil, io.Discard)
+			r, err := recovery.Open(cfg, saved, nil, nil)
 			w.must(err)
-			done, err := r.rehearse(w.ctx(), answers)
-			if w.must(errors.Join(err, r.close())); done.Opened != w.node("n1").replica.State().CountKeys().Living || len(done.Failed) > 0 {
+			done, err := r.Rehearse(w.ctx(), answers)
+			if w.must(errors.Join(err, r.Close())); done.Opened != w.node("n1").replica.State().CountKeys().Living || len(done.Failed) > 0 {
 				t.Errorf("%+v", done)
 			}
 			for _, id := range w.ids() {

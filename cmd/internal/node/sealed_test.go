@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
@@ -165,7 +166,7 @@ func TestJoinTokensAreForOneNodeOnce(t *testing.T) {
 		if _, err := w.knock("n5", thief, invitation, first); !errors.Is(err, control.ErrToken) {
 			t.Errorf("an hour later: %v", err)
 		}
-		w.must(saveMembership(w.config("n2").DataDir, m))
+		w.must(datadir.SaveMembership(w.config("n2").DataDir, m))
 		w.must(token.Close())
 		w.start("n2")
 		w.serving(2)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -35,6 +36,8 @@ type rival struct {
 const (
 	// lookAround is how often a node looks whether its cluster is in use, and a leader whether those run that were given up.
 	lookAround = time.Minute
+	// meetTime bounds the wait for a machine that is off.
+	meetTime = 5 * time.Second
 	// noteLived is how often the time goes to the disk, for the next start.
 	noteLived = time.Hour
 	// rivalAge is how long status speaks of another epoch that was not met again.
@@ -88,8 +91,8 @@ func (n *node) succeeded(proof []byte) error {
 		return nil
 	}
 	err = fmt.Errorf("%w: node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. To let the machine join anew: move %s away, "+
-		"and give it a new token (conclave node token %s)", ErrGivenUp, known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, known.Node)
-	n.fail(errors.Join(err, wholefile.Replace(filepath.Join(n.cfg.DataDir, givenUpFile), []byte(strings.TrimPrefix(err.Error(), ErrGivenUp.Error()+": ")))))
+		"and give it a new token (conclave node token %s)", datadir.ErrGivenUp, known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, known.Node)
+	n.fail(errors.Join(err, wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.GivenUpFile), []byte(strings.TrimPrefix(err.Error(), datadir.ErrGivenUp.Error()+": ")))))
 	return err
 }
 
@@ -101,7 +104,7 @@ func (n *node) lived() fsm.Time {
 	if at := n.epochs.lived.Load(); at != 0 {
 		return fsm.Time(at)
 	}
-	text, err := os.ReadFile(filepath.Join(n.cfg.DataDir, notesDir, livedFile))
+	text, err := os.ReadFile(filepath.Join(n.cfg.DataDir, datadir.NotesDir, datadir.LivedFile))
 	if err != nil {
 		return 0
 	}
@@ -138,7 +141,7 @@ func (n *node) watchEpochs(ctx context.Context) error {
 		if now.Sub(n.epochs.noted) < noteLived {
 			continue
 		}
-		if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, notesDir, livedFile), []byte(now.UTC().Format(time.RFC3339))); err != nil {
+		if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.NotesDir, datadir.LivedFile), []byte(now.UTC().Format(time.RFC3339))); err != nil {
 			n.log.Warn("noting that the cluster is in use", "err", err)
 			continue
 		}
@@ -148,7 +151,7 @@ func (n *node) watchEpochs(ctx context.Context) error {
 
 // lookForGivenUp calls the nodes that were given up when an epoch began. They know each other, and may have gone on.
 func (n *node) lookForGivenUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, meetTime)
 	defer cancel()
 	s := n.replica.State()
 	var all sync.WaitGroup

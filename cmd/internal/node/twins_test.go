@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -251,7 +252,7 @@ func TestTheFormerMachinesRecordIsNotTakenOver(t *testing.T) {
 		}
 		w.within(10*time.Second, "it keeps its own gossip key", func() bool {
 			own, _ := anew.replica.State().Node("n3")
-			m, err := LoadMembership(w.config("n3").DataDir)
+			m, err := datadir.LoadMembership(w.config("n3").DataDir)
 			return err == nil && slices.Equal(own.GossipKey, m.GossipKey)
 		})
 	})

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -117,8 +118,8 @@ func TestAnAnswerNamesWhatANodeLacks(t *testing.T) {
 		w.persistent = true
 		p := w.unsealed(1)
 		w.stop(p.id)
-		dir := filepath.Join(w.config(p.id).DataDir, usageDir)
-		l, err := usage.Open(usage.Config{Dir: dir, Key: p.rest.logs, Node: string(p.id), Boot: "killed", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
+		dir := filepath.Join(w.config(p.id).DataDir, datadir.UsageDir)
+		l, err := usage.Open(usage.Config{Dir: dir, Key: p.rest.Logs, Node: string(p.id), Boot: "killed", Now: time.Now, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1})
 		w.must(err)
 		ctx, end := context.WithCancel(w.ctx())
 		ended := make(chan error, 1)

@@ -23,9 +23,11 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -178,13 +180,13 @@ func (w *world) found(id fsm.NodeID) *process {
 	w.t.Helper()
 	token := w.newToken(id)
 	key := w.newKey()
-	f, cert, err := members.Found(describe(w.config(id)), token, w.dev, members.Administrator{Name: "root", Key: key.Public(), Life: 365 * 24 * time.Hour}, time.Now())
+	f, cert, err := members.Found(w.config(id).Member(), token, w.dev, members.Administrator{Name: "root", Key: key.Public(), Life: 365 * 24 * time.Hour}, time.Now())
 	w.must(err)
 	w.admin = policy.Principal{ID: fsm.ActorOf(f.Membership.ClusterID, fsm.RoleAdministrator, "root"), Credential: members.CredentialOf(cert)}
 	w.adminTLS = tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 	w.must(saveFounding(w.config(id).DataDir, token, f.Entry))
 	w.must(savePassing(w.config(id).DataDir, f.Authority))
-	w.must(saveMembership(w.config(id).DataDir, f.Membership))
+	w.must(datadir.SaveMembership(w.config(id).DataDir, f.Membership))
 	w.must(token.Close())
 	p := w.start(id)
 	w.within(10*time.Second, "the cluster begins", func() bool { return p.replica.State().Initialised() && p.cluster.Leases.Current().Valid() })
@@ -206,7 +208,7 @@ func (w *world) startOn(id fsm.NodeID, host *clustertest.Host) *process {
 
 // launch is the node's Run, up to where it serves.
 func (w *world) launch(id fsm.NodeID, host *clustertest.Host) (_ *process, err error) {
-	n := &node{cfg: w.config(id), version: cli.Version(), log: logger().With("node", string(id)), fatal: make(chan error, 1)}
+	n := &node{cfg: w.config(id), version: version.String(), log: logger().With("node", string(id)), fatal: make(chan error, 1)}
 	p := &process{node: n, id: id, host: host, ended: make(chan struct{}), slots: make(chan struct{}, 32)}
 	defer func() {
 		if err != nil && n.cluster != nil {
@@ -216,7 +218,7 @@ func (w *world) launch(id fsm.NodeID, host *clustertest.Host) (_ *process, err e
 			n.close()
 		}
 	}()
-	if err := mendMembership(n.cfg.DataDir); err != nil {
+	if err := datadir.MendMembership(n.cfg.DataDir); err != nil {
 		return nil, err
 	}
 	open := w.tokens[id]
@@ -294,7 +296,7 @@ func (w *world) open(p *process) error {
 	if listener, err = cfg.Network.Listen(string(p.id) + ":3"); err != nil { // a unix socket would stop the bubble's clock
 		return err
 	}
-	n.health = newHealth(listener, n.answers(), "", func(context.Context) string { return "" })
+	n.health = nodesocket.New(listener, n.answers(), "", func(context.Context) string { return "" })
 	return nil
 }
 

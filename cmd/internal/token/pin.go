@@ -32,8 +32,8 @@ var ErrInterrupted = errors.New("a change of the PIN was interrupted")
 // pinLength letters and digits of 5 bits each are more than 256 bits.
 const pinLength = 52
 
-// randomPIN is one that nobody has to remember.
-func randomPIN() ([]byte, error) {
+// RandomPIN is one that nobody has to remember.
+func RandomPIN() ([]byte, error) {
 	pin := make([]byte, pinLength, pinLength+1) // a line's end fits without a copy
 	return pin, printable(pin, func(b []byte) error { _, err := rand.Read(b); return err })
 }
@@ -58,7 +58,7 @@ func WritePIN(file string) (made bool, err error) {
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		return false, nil // reading it says what is wrong with it
 	}
-	pin, err := randomPIN()
+	pin, err := RandomPIN()
 	if err == nil {
 		pin = append(pin, '\n')
 		err = wholefile.Create(file, pin, 0o600)

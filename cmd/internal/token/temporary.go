@@ -15,7 +15,7 @@ func WithTemporary(use func(*soft.Token) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	pin, err := randomPIN()
+	pin, err := RandomPIN()
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/fips"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
@@ -18,7 +19,7 @@ import (
 )
 
 // SoftFile is the embedded token's file in a node's data folder.
-const SoftFile = "token.keystore"
+const SoftFile = datadir.TokenFile
 
 // Token is an opened token with the port to its keys, which only the guard uses.
 type Token interface {
@@ -66,7 +67,7 @@ func passing() (Token, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	pin, err := randomPIN()
+	pin, err := RandomPIN()
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
@@ -132,7 +133,7 @@ func TestProbeSaysWhatToDoNext(t *testing.T) {
 	probe := func() error {
 		root := cli.Root(cli.Deps{
 			Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Getenv: os.Getenv,
-			Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{token.Command(env, nil)} },
+			Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{server.HSMCommand(env)} },
 		})
 		root.SetArgs([]string{"hsm", "probe", "--config", file})
 		return root.ExecuteContext(t.Context())

@@ -1,0 +1,405 @@
+package autobackup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+const (
+	// lookEvery is how often the schedule looks what is due: what took a right away is beside the backup within a minute.
+	lookEvery = 20 * time.Second
+	// tryAgain is how soon a failed backup is tried again, if the next one is not due before.
+	tryAgain = 5 * time.Minute
+	// smallTime bounds the small file with what took rights away.
+	smallTime = time.Minute
+)
+
+// Source is the node that is saved.
+type Source interface {
+	SaveOwn(ctx context.Context, w io.Writer) (backup.Manifest, error)
+	SaveRestrictions(ctx context.Context, w io.Writer, since uint64) (backup.Manifest, error)
+	State() *fsm.State
+}
+
+// Schedule saves backups as a node's configuration says, and remembers the last one across restarts.
+type Schedule struct {
+	cfg   config.Backup
+	node  string
+	notes string // file that remembers
+	log   *slog.Logger
+	place place
+	now   func() time.Time
+	// device is the file system on which a file is.
+	device func(path string) (uint64, error)
+
+	mu      sync.Mutex
+	last    saved
+	trouble string // why the latest backup failed
+	lacking string // why the latest restrictions are not beside it
+
+	again time.Time  // no backup before; that loop's alone
+	small sync.Mutex // held while restrictions are written, which may hang longer than they are waited for
+}
+
+// saved is a backup that was made and, where that is possible, verified.
+type saved struct {
+	Name        string    `json:"name"`
+	Time        time.Time `json:"time"`
+	Index       uint64    `json:"index"`
+	Events      uint64    `json:"events"`      // of its lifecycle log
+	Restriction uint64    `json:"restriction"` // index of the last one that it has, or the file beside it
+	// Shares is the ceremony that dealt those which open it, and Generation that of their master.
+	Shares     fsm.CeremonyID `json:"shares,omitempty"`
+	Generation uint32         `json:"generation,omitempty"`
+	// Mounted is the directory, if that was on another file system than the node's data.
+	Mounted string `json:"mounted,omitempty"`
+}
+
+// place is where backups go.
+type place interface {
+	// put has write write a new file of this name.
+	put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error
+	// has reports whether a backup is still there, as far as that can be known.
+	has(name string) bool
+	// keep removes all but some, of which the newest one is named: a clock that was ahead gave others later names.
+	keep(n int, newest string) error
+}
+
+// NewSchedule makes a schedule, and starts nothing. notes is a file in the node's data directory.
+func NewSchedule(cfg config.Backup, node, notes string, log *slog.Logger) *Schedule {
+	s := &Schedule{cfg: cfg, node: node, notes: notes, log: log, place: command(cfg.Command), now: time.Now, device: device}
+	if cfg.Directory != "" {
+		s.place = directory(cfg.Directory)
+	}
+	return s
+}
+
+// Status is what the cluster's status shows of this node's backups.
+func (s *Schedule) Status() *members.BackupStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &members.BackupStatus{At: s.last.Time, Index: s.last.Index, Every: s.cfg.Every, Error: cmp.Or(s.trouble, s.lacking), Verified: s.cfg.Directory != ""}
+}
+
+// Needed is the first leaf of the lifecycle log that the schedule may still read: what took a right away after the last backup is saved beside it.
+func (s *Schedule) Needed() uint64 { return s.latest().Events }
+
+// Run saves what is due until ctx ends. What takes rights away does not wait for a large backup that is under way.
+func (s *Schedule) Run(ctx context.Context, from Source) error {
+	s.remember()
+	g, ctx := errgroup.WithContext(ctx)
+	for _, look := range []func(context.Context, Source){s.saveBackup, s.saveRestrictions} {
+		g.Go(func() error {
+			for {
+				look(ctx, from)
+				select {
+				case <-time.After(lookEvery):
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+		})
+	}
+	return g.Wait()
+}
+
+// remember reads what an earlier process noted. Without notes, or the backup, the next one is due now.
+func (s *Schedule) remember() {
+	text, err := os.ReadFile(s.notes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	var last saved
+	if err == nil {
+		err = json.Unmarshal(text, &last)
+	}
+	if err != nil {
+		s.log.Warn("it is not known when the last backup was made, so one is made now", "err", err)
+		return
+	}
+	if !s.place.has(last.Name) {
+		last = saved{Mounted: last.Mounted}
+	}
+	s.last = last
+}
+
+// latest is the last good backup; without a name: there is none.
+func (s *Schedule) latest() saved {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
+}
+
+// note changes what is known of the latest backup, for later processes too.
+func (s *Schedule) note(change func(last *saved)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(&s.last)
+	text, err := json.Marshal(s.last)
+	if err == nil {
+		err = wholefile.Replace(s.notes, append(text, '\n'))
+	}
+	return err
+}
+
+func (s *Schedule) saveBackup(ctx context.Context, from Source) {
+	now, last, state := s.now(), s.latest(), from.State()
+	if last.Name != "" && !s.place.has(last.Name) { // somebody removed it, or the disk is away: there is none to speak of
+		last = saved{Mounted: last.Mounted}
+		s.mu.Lock()
+		s.last = last
+		s.mu.Unlock()
+	}
+	if _, mastered := state.Master(); !mastered || !s.due(now, last, state) { // without a master nobody could open it
+		return
+	}
+	fresh, err := s.backup(ctx, from, now)
+	if ctx.Err() != nil {
+		return
+	}
+	if err == nil {
+		s.log.Info("backup saved", "name", fresh.Name, "index", fresh.Index)
+		err = s.note(func(last *saved) { *last = *fresh })
+	}
+	trouble := ""
+	if s.again = (time.Time{}); err != nil {
+		trouble, s.again = err.Error(), now.Add(min(tryAgain, s.cfg.Every))
+		s.log.Error("the backup failed, and is tried again", "again", s.again, "last", last.Time, "err", err)
+	}
+	s.mu.Lock()
+	s.trouble = trouble
+	s.mu.Unlock()
+	if err != nil {
+		return
+	}
+	if err := s.place.keep(s.cfg.Keep, fresh.Name); err != nil {
+		s.log.Warn("old backups are not removed", "err", err)
+	}
+}
+
+func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
+	last, newest := s.latest(), from.State().Barriers().LastRestriction()
+	// Under another master the file would not open with its backup, and would replace one that does.
+	if last.Name == "" || newest <= last.Restriction || last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration { // a new backup may have what could not be saved beside the one before
+		s.mu.Lock()
+		s.lacking = ""
+		s.mu.Unlock()
+		return
+	}
+	err := s.restrictions(ctx, from, last)
+	if err == nil {
+		err = s.note(func(now *saved) {
+			if now.Name == last.Name { // else the next look does it beside the new one
+				now.Restriction = newest
+			}
+		})
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	lacking := ""
+	if err != nil {
+		lacking = "what took rights away since the last backup is not beside it yet: " + err.Error()
+	}
+	s.mu.Lock()
+	told := s.lacking != ""
+	s.lacking = lacking
+	s.mu.Unlock()
+	if err != nil && !told {
+		s.log.Error("what took rights away since the last backup is not saved yet, and is tried again", "err", err)
+	}
+}
+
+// due also says yes if the clock was wrong, then or now, if the cluster has gone back behind the last backup, and if other shares have come into force.
+func (s *Schedule) due(now time.Time, last saved, state *fsm.State) bool {
+	age := now.Sub(last.Time)
+	another := state.Applied() >= last.Index && state.Tree().Size < last.Events
+	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another || state.Applied() >= last.Index && last.Shares != dealing(state))
+}
+
+func dealing(s *fsm.State) fsm.CeremonyID {
+	roster, _ := s.Roster()
+	return roster.Dealing
+}
+
+// Names of files. Those of one node sort by time. The cluster is in them, because several may share a directory, and each has a node n1; and its epoch, because one that was restored from
+// an older backup must not remove the newer ones: they may have the only copy of later keys.
+const (
+	backupSuffix       = ".backup"
+	restrictionsSuffix = ".restrictions"
+	stampLayout        = "20060102T150405Z"
+)
+
+// Restrictions is the file beside a backup with what was revoked after it.
+func Restrictions(backup string) string {
+	return strings.TrimSuffix(backup, backupSuffix) + restrictionsSuffix
+}
+
+func prefix(node string, cluster fsm.Cluster) string {
+	return fmt.Sprintf("conclave-%s-%.8s-%d-", node, cluster.ID, cluster.Epoch)
+}
+
+func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*saved, error) {
+	fresh := &saved{Name: prefix(s.node, from.State().Cluster()) + now.UTC().Format(stampLayout) + backupSuffix, Time: now, Restriction: from.State().Barriers().LastRestriction()} // it may have later ones
+	return fresh, patiently(ctx, func() (err error) {
+		if fresh.Mounted, err = s.mounted(); err != nil {
+			return err
+		}
+		return s.place.put(ctx, fresh.Name, func(ctx context.Context, w io.Writer) error {
+			m, err := from.SaveOwn(ctx, w)
+			fresh.Index, fresh.Events = m.Index, m.Log.Size
+			if err == nil {
+				fresh.Shares, fresh.Generation = m.Roster().Dealing, m.Master.Generation
+			}
+			return err
+		})
+	})
+}
+
+// restrictions writes all of them since the last backup anew: they are few.
+func (s *Schedule) restrictions(ctx context.Context, from Source, last saved) error {
+	ctx, cancel := context.WithTimeout(ctx, smallTime)
+	defer cancel()
+	return patiently(ctx, func() error {
+		if !s.small.TryLock() {
+			return errors.New("the last try still hangs")
+		}
+		defer s.small.Unlock()
+		if _, err := s.mounted(); err != nil {
+			return err
+		}
+		return s.place.put(ctx, Restrictions(last.Name), func(ctx context.Context, w io.Writer) error {
+			_, err := from.SaveRestrictions(ctx, w, last.Events)
+			return err
+		})
+	})
+}
+
+// mounted returns the directory if it is on another file system than the node's data. If it was when the last backup was saved there, and is not now, that is an
+// error: an empty mount point looks like any directory, and what is saved in it is lost with the node.
+func (s *Schedule) mounted() (string, error) {
+	dir := filepath.Clean(s.cfg.Directory)
+	if s.cfg.Directory == "" {
+		return "", nil
+	}
+	there, err := s.device(dir)
+	if err != nil {
+		return "", err
+	}
+	own, err := s.device(filepath.Dir(s.notes))
+	switch {
+	case err != nil:
+		return "", err
+	case there != own:
+		return dir, nil
+	case s.latest().Mounted == dir:
+		return "", fmt.Errorf("%s is not mounted: the last backup there went to another disk, this one would go to the node's own. Mount it; or, to save on this disk from now on, name another directory in backup.directory", dir)
+	}
+	return "", nil
+}
+
+func device(path string) (uint64, error) {
+	var s unix.Stat_t
+	if err := unix.Stat(path, &s); err != nil {
+		return 0, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	return s.Dev, nil
+}
+
+// patience is how long a node that stops waits for a backup to notice.
+const patience = 5 * time.Second
+
+// patiently waits for do, but not for ever once ctx has ended: nothing cancels a write to a network disk that does not answer, and it must not keep a node from
+// stopping. What is left to itself then ends with the process.
+func patiently(ctx context.Context, do func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(patience):
+		return ctx.Err()
+	}
+}
+
+// directory is a folder, on this machine or a mounted one. Several nodes may share it.
+type directory string
+
+func (d directory) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error {
+	path := filepath.Join(string(d), name)
+	if err := wholefile.Place(path, func(w io.Writer) error { return write(ctx, w) }); err != nil {
+		return err
+	}
+	f, err := backup.Open(path) // what the disk gives back
+	if err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return f.Close()
+}
+
+func (d directory) has(name string) bool {
+	if _, err := os.Stat(string(d)); err != nil {
+		return true // nobody knows
+	}
+	_, err := os.Stat(filepath.Join(string(d), name))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// keep removes the oldest backups of this node with what lies beside them, and drafts that a crash left.
+// Names of the future stay and do not count: either their clock was ahead, or this one is behind.
+func (d directory) keep(n int, newest string) error {
+	prefix := newest[:len(newest)-len(stampLayout+backupSuffix)]
+	entries, err := os.ReadDir(string(d))
+	if err != nil {
+		return err
+	}
+	var stamps, drafts []string
+	for _, e := range entries {
+		stamp, ours := strings.CutPrefix(e.Name(), prefix)
+		if _, err := time.Parse(stampLayout+backupSuffix, stamp); ours && err == nil && e.Name() < newest {
+			stamps = append(stamps, strings.TrimSuffix(e.Name(), backupSuffix))
+		}
+		if strings.HasPrefix(e.Name(), "."+prefix) {
+			drafts = append(drafts, strings.TrimPrefix(strings.TrimSuffix(e.Name(), ".new"), "."))
+		}
+	}
+	for _, name := range drafts {
+		wholefile.DropDraft(filepath.Join(string(d), name))
+	}
+	slices.Sort(stamps)
+	var errs []error
+	for _, old := range stamps[:max(0, len(stamps)+1-n)] {
+		for _, suffix := range []string{restrictionsSuffix, backupSuffix} {
+			if err := os.Remove(filepath.Join(string(d), old+suffix)); !errors.Is(err, fs.ErrNotExist) {
+				errs = append(errs, err)
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

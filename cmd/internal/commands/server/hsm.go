@@ -1,0 +1,193 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// maxSOPIN bounds the security officer's PIN, in bytes; devices have limits of their own.
+const maxSOPIN = 1024
+
+// HSMCommand is `conclave hsm`.
+func HSMCommand(env *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "hsm", Short: "Prepare and examine the token of a node, change its PIN"}
+	cmd.AddCommand(initTokenCommand(), probeCommand(env), changePINCommand())
+	return cmd
+}
+
+func initTokenCommand() *cobra.Command {
+	var file, soPIN string
+	cmd := &cobra.Command{
+		Use:   "init --config node.yaml [--so-pin-file FILE]",
+		Short: "Initialise a PKCS#11 token for a node",
+		Long: "Make a token in the first free slot of the configured PKCS#11 module, with the label hsm.pkcs11.token and the user PIN of hsm.pin.\n" +
+			"If the file of hsm.pin is not there it is made, with a random PIN.\n" +
+			"It never touches a token that exists. A device that is managed with its vendor's tools does not need this command.\n" +
+			"The security officer's PIN comes from a file (mode 0600) or is asked for; keep it away from the node.",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := config.LoadOwn(file)
+			if err != nil {
+				return err
+			}
+			so, err := readSOPIN(soPIN)
+			if err != nil {
+				return fmt.Errorf("the security officer's PIN: %w", err)
+			}
+			defer clear(so)
+			made, err := token.Initialize(cfg, so, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+			if made {
+				fmt.Fprintln(cmd.ErrOrStderr(), token.MadePIN(cfg))
+			}
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: conclave init --config %s --out DIR\n"+
+				"on any other with: conclave server --config %s\n", cfg.HSM.PKCS11.Token, file, file)
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&file, "config", "", "the node's configuration file (YAML)")
+	cmd.Flags().StringVar(&soPIN, "so-pin-file", "", "file with the security officer's PIN (mode 0600); without it the PIN is asked for")
+	_ = cmd.MarkFlagRequired("config")
+	return cmd
+}
+
+// readSOPIN asks twice, because nobody could ever administer a token whose SO PIN was mistyped.
+func readSOPIN(file string) ([]byte, error) {
+	if file != "" {
+		b, err := wholefile.ReadPrivate(file, maxSOPIN)
+		return textfile.Secret(b), err
+	}
+	fd := int(os.Stdin.Fd())
+	if !term.IsTerminal(fd) {
+		return nil, errors.New("there is no terminal to ask on; use --so-pin-file FILE")
+	}
+	return askTwice(fd, "New PIN of the security officer: ")
+}
+
+func askTwice(fd int, question string) ([]byte, error) {
+	first, err := ask(fd, question)
+	if err != nil {
+		return nil, err
+	}
+	again, err := ask(fd, "The same PIN again: ")
+	defer clear(again)
+	if err == nil && !bytes.Equal(first, again) {
+		err = errors.New("the two differ; nothing was changed")
+	}
+	if err != nil {
+		clear(first)
+		return nil, err
+	}
+	return first, nil
+}
+
+func ask(fd int, text string) ([]byte, error) {
+	fmt.Fprint(os.Stderr, text)
+	defer fmt.Fprintln(os.Stderr)
+	return term.ReadPassword(fd)
+}
+
+// Probe is what a token says of itself after its start-up tests.
+type Probe struct {
+	Backend      string     `json:"backend"`
+	Model        string     `json:"model"`
+	Library      string     `json:"library"`
+	Serial       string     `json:"serial"`
+	HardwareSafe bool       `json:"hardware_safe"`
+	Algorithms   []ProbeRow `json:"algorithms"`
+}
+
+// ProbeRow is what a token can do with an algorithm: the names of hsm.Ability. Missing explains what it cannot.
+type ProbeRow struct {
+	Algorithm string   `json:"algorithm"`
+	Usable    bool     `json:"usable"` // keys that are made there can live their whole life there
+	Can       []string `json:"can"`
+	Cannot    []string `json:"cannot"`
+	Missing   string   `json:"missing"`
+}
+
+func probe(t hsm.Token) Probe {
+	info := t.Info()
+	p := Probe{Backend: info.Backend, Model: info.Model, Library: info.Library, Serial: info.Serial, HardwareSafe: info.HardwareSafe}
+	for _, c := range t.Capabilities() {
+		p.Algorithms = append(p.Algorithms, ProbeRow{
+			Algorithm: string(c.Algorithm), Usable: c.Usable(), Can: c.Can.Names(), Cannot: c.Lacks().Names(), Missing: c.Missing,
+		})
+	}
+	return p
+}
+
+// Columns of the table, also those in which nothing stands.
+func (Probe) Columns() map[string][]string {
+	return map[string][]string{"algorithms": {"algorithm", "usable", "can", "cannot", "missing"}}
+}
+
+// advised says what to do next about a token that did not open.
+func advised(cfg config.Config, file string, err error) error {
+	switch {
+	case errors.Is(err, hsm.ErrPIN) && cfg.HSM.Type == config.PKCS11Type:
+		return fmt.Errorf("%w; put the token's user PIN where hsm.pin of %s says, and do not try others: devices lock themselves. After a wrong one this "+
+			"command tries none until somebody has logged in: conclave server does, with the right PIN, or the vendor's tool", err, file)
+	case errors.Is(err, hsm.ErrPIN):
+		return fmt.Errorf("%w; put the token's PIN where hsm.pin of %s says", err, file)
+	case errors.Is(err, soft.ErrInUse):
+		return fmt.Errorf("%w: by the node, which is starting or ending, or by another program that looks at it; try again when it is done", err)
+	case errors.Is(err, fs.ErrNotExist) && cfg.HSM.Type == config.PKCS11Type:
+		return fmt.Errorf("%w; correct hsm.pkcs11 of %s, or make the token: conclave hsm init --config %s", err, file, file)
+	}
+	return err
+}
+
+func probeCommand(env *cli.Env) *cobra.Command {
+	var file string
+	var thorough bool
+	cmd := &cobra.Command{
+		Use:   "probe --config node.yaml",
+		Short: "Open the node's token, test it as the server does at its start, and show what it can do",
+		Long: "Open the token that the configuration names, and run the same tests as the server at its start: known answers, every algorithm " +
+			"from generation to use, and whether a PKCS#11 device enforces what it promises.\n\n" +
+			"Nothing on the token is changed. It works before the node's first start; a PKCS#11 token must be initialised first (conclave hsm init). " +
+			"The embedded token can be opened only while the server is stopped. The PIN is tried once, and not at all if the device reports an earlier wrong one.",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			cfg, err := config.Load(file)
+			if err != nil {
+				return err
+			}
+			if err := datadir.Check(cfg.DataDir); err != nil {
+				return err
+			}
+			t, err := token.Look(cfg, thorough)
+			if err != nil {
+				return advised(cfg, file, err)
+			}
+			p := probe(t)
+			if err := t.Close(); err != nil {
+				return err
+			}
+			return env.Print(p)
+		},
+	}
+	cmd.Flags().StringVar(&file, "config", "", "the node's configuration `file` (YAML)")
+	cmd.Flags().BoolVar(&thorough, "thorough", false, "let a device generate RSA keys of every size, which may take minutes; the server believes the range that it names")
+	_ = cmd.MarkFlagRequired("config")
+	return cmd
+}

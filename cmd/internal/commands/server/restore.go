@@ -1,0 +1,112 @@
+package server
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/epoch"
+)
+
+// RestoreCommand is `conclave restore`.
+func RestoreCommand(env *cli.Env) *cobra.Command {
+	var file, reason, out string
+	var complete, rehearse bool
+	var answers, logs []string
+	var keys recovery.LogKeys
+	cmd := &cobra.Command{
+		Use:   "restore BACKUP --config node.yaml (--reason TEXT --out REQUEST | --answer FILE …)",
+		Short: "Bring a cluster back from a backup",
+		Long: `All nodes are lost, or all that could go on (conclave recover). One new node begins with a backup, if as many custodians as the threshold sign for it and give
+their shares: only these open the backup.
+
+  conclave restore nightly.backup --config n1.yaml --reason "the datacentre burnt" --out request.txt
+  conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
+  conclave restore nightly.backup --config n1.yaml --answer alice.answer --answer bob.answer
+  conclave server --config n1.yaml
+
+What was revoked after the backup must not come back. The file beside a scheduled backup that ends in ".restrictions" knows of it, and is read by itself: keep the two
+together. --log names what else does, in both steps: an export of the lifecycle log (conclave log export), or what is left of a node's data directory. What these took away is taken away again, and what cannot be holds its keys. The
+others are held all the same until an administrator releases them, unless you know that nothing was revoked that they do not have: then say --complete.
+
+With --rehearse nothing is restored: the same steps, on a machine that is no node, show whether the custodians can open the backup, and whether every key in it
+opens. No key is used, the cluster runs on, and what this machine has of it is wiped at the end. Exit code 9: a key does not open.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			cfg, err := config.LoadOwn(file)
+			if err != nil {
+				return err
+			}
+			if rehearse && reason == "" {
+				reason = "a rehearsal"
+			}
+			if len(answers) == 0 && (reason == "" || out == "") {
+				return errNothingToDo
+			}
+			if !rehearse { // while a cluster runs, the file changes between the two steps
+				if logs, err = recovery.WithRestrictions(args[0], logs); err != nil {
+					return err
+				}
+			}
+			logKeys, err := keys.Load(rehearse && len(answers) > 0)
+			if err != nil {
+				return err
+			}
+			stderr := cmd.ErrOrStderr()
+			r, err := recovery.Open(cfg, args[0], logs, narrate.To(stderr), logKeys...)
+			if errors.Is(err, backup.ErrBackup) {
+				return kind.New(kind.NotVerified, err.Error(), nil)
+			}
+			if err != nil {
+				return err
+			}
+			r.LogKeys = keys
+			switch {
+			case len(answers) == 0:
+				next := "restore BACKUP"
+				if rehearse {
+					next += " --rehearse"
+				}
+				var request epoch.Request
+				if request, err = r.Request(reason, complete, rehearse, out); err == nil {
+					narrate.Request(stderr, request, out, next)
+				}
+			case rehearse:
+				var done recovery.Rehearsed
+				if done, err = r.Rehearse(cmd.Context(), answers); err == nil {
+					err = errors.Join(env.Print(done), done.Err())
+				}
+			default:
+				var begun *recovery.Begun
+				if begun, err = r.Restore(cmd.Context(), answers); err == nil {
+					narrate.Next(stderr, begun)
+				}
+			}
+			return errors.Join(err, r.Close())
+		},
+	}
+	cmd.Flags().StringVar(&file, "config", "", "the new node's configuration file (YAML)")
+	cmd.Flags().StringVar(&reason, "reason", "", "what has happened, for the custodians and the log")
+	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
+	cmd.Flags().BoolVar(&complete, "complete", false, "nothing was revoked that the backup and --log do not have: hold only keys that cannot be restricted again")
+	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "restore nothing: only see whether every key in the backup opens")
+	listflag.LinesVar(cmd.Flags(), &logs, "log",
+		"`file` with what was revoked after the backup, or a copy of the data directory of a node that cannot run any more "+
+			"(repeatable)")
+	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
+	listflag.LinesVar(cmd.Flags(), &keys.Files, "log-key",
+		"`file` with the log key of a data directory in --log; without it the custodians' answers open that log (repeatable)")
+	cmd.Flags().StringVar(&keys.Of, "log-key-of", "", "with --rehearse and --answer: the `folder` usage or log of a node whose token is lost; only its file "+logkey.DepositFile+" is read")
+	cmd.Flags().StringVar(&keys.Out, "log-key-out", "", "new `file` for the log key of that node")
+	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")
+	_ = cmd.MarkFlagRequired("config")
+	return cmd
+}

@@ -1,0 +1,95 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// KeepRequest keeps what custodians are asked. The answers are sealed to keys that a rehearsal wipes, so none takes the place of a request in earnest.
+func KeepRequest(dir string, r epoch.Request) error {
+	if before, err := KeptRequest(dir); err == nil && r.Rehearsal && !before.Rehearsal && before.Timely(time.Now()) == nil {
+		return fmt.Errorf("%s waits for custodians' answers to a request in earnest, which a rehearsal would spoil: rehearse with another data directory, or remove %s", dir, filepath.Join(dir, RequestFile))
+	}
+	text, err := r.Encode()
+	if err != nil {
+		return err
+	}
+	return wholefile.Replace(filepath.Join(dir, RequestFile), text)
+}
+
+// KeptRequest reads the last request of a data directory.
+func KeptRequest(dir string) (r epoch.Request, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, RequestFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return r, errors.New("no request was made on this machine, or it is done: make one first, without --answer")
+	}
+	if err != nil {
+		return r, err
+	}
+	return epoch.ParseRequest(text)
+}
+
+// PendingEvents are those that the lifecycle log gets once the new epoch has begun. Had it them before, and the epoch did not begin, the old state would lack them.
+type PendingEvents struct {
+	Index  uint64 // at which the epoch begins
+	First  uint64 // leaf
+	Events [][]byte
+}
+
+// PendingOf collects the last events of a state, which the lifecycle log lacks.
+func PendingOf(state *fsm.State, late []fsm.Event) PendingEvents {
+	p := PendingEvents{Index: state.Applied(), First: state.Tree().Size - uint64(len(late))}
+	for _, e := range late {
+		p.Events = append(p.Events, e.Encode())
+	}
+	return p
+}
+
+// Save keeps the events in EventsFile.
+func (p PendingEvents) Save(dir string, key *datakey.Key) error {
+	text, err := cbor.Marshal(p)
+	if err != nil {
+		return err
+	}
+	return SaveSealed(dir, EventsFile, key, text)
+}
+
+// SettleEvents gives the lifecycle log the events of an epoch that has begun: at once, or, if that was interrupted, before the node starts.
+func SettleEvents(dir string, storage cluster.Config, rest Keys) error {
+	path := filepath.Join(dir, EventsFile)
+	text, err := ReadSealed(dir, EventsFile, rest.Logs)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	var p PendingEvents
+	if err == nil {
+		err = cbor.Unmarshal(text, &p)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	storage.Sealer = rest.Ring
+	begun, err := cluster.HasBegun(storage, p.Index)
+	if err != nil || !begun {
+		return errors.Join(err, wholefile.Remove(path))
+	}
+	j, err := OpenLog(dir, rest.Logs)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(j.Fill(p.First, p.Events), j.Close()); err != nil {
+		return fmt.Errorf("recording the new epoch: %w", err)
+	}
+	return errors.Join(wholefile.Remove(path), wholefile.Remove(filepath.Join(dir, RequestFile)))
+}

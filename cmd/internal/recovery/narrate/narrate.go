@@ -1,0 +1,102 @@
+// Package narrate writes the events and results of package recovery as text for the operator. It serves recover, restore and migrate.
+package narrate
+
+import (
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/epoch"
+)
+
+// To returns a Progress that writes a line to w for each event.
+func To(w io.Writer) recovery.Progress {
+	return func(event recovery.Event) {
+		switch e := event.(type) {
+		case recovery.Reply:
+			if e.Err != nil {
+				say(w, "node %s does not answer: %v", e.Node, e.Err)
+			} else {
+				say(w, "node %s answers: it follows %q, votes: %t, and has entries up to %d", e.Node, e.Leader, e.Votes, e.Last.Index)
+			}
+		case recovery.MadePIN:
+			say(w, "%s", token.MadePIN(e.Config))
+		case recovery.Waiting:
+			say(w, "waiting %s, in which a node that was cut off may still use keys", e.For.Round(time.Second))
+		case recovery.Gap:
+			say(w, "%v. So all keys will be held. %s.", e.Err, e.Advice)
+		case recovery.Replayed:
+			replayed(w, e.Event, e.Outcome)
+		case recovery.KeysTried:
+			say(w, "%d of %d keys", e.Done, e.All)
+		case recovery.DeviceKeepsKeys:
+			say(w, "The device still has the keys of this machine, with which the answers open: clear its token, or destroy the answers.")
+		}
+	}
+}
+
+func replayed(w io.Writer, e fsm.Event, taken fsm.Taken) {
+	what := fmt.Sprintf("%s of %s (%s, by %s)", e.Action, e.Subject, e.Time, e.Actor.Name())
+	switch {
+	case taken.Applied && e.Action == fsm.OpExport: // nothing leaves now
+		say(w, "recorded again: %s", what)
+	case taken.Applied:
+		say(w, "applied again: %s", what)
+	case taken.Held != "":
+		if e.Detail != "" {
+			what += ", " + e.Detail
+		}
+		say(w, "not applied again: %s: %s. So %s is held until an administrator has looked", what, taken.Why, taken.Held)
+	case taken.Why != "":
+		say(w, "not applied again: %s: %s", what, taken.Why)
+	case e.Action.On() != "node": // those are others by now
+		say(w, "not needed again: %s", what)
+	}
+}
+
+// Request says what to do with the request in the file out. command takes the answers.
+func Request(w io.Writer, r epoch.Request, out, command string) {
+	var names []string
+	for _, c := range r.Roster().Custodians {
+		names = append(names, string(c.Name))
+	}
+	say(w, "\n%s\nSend %s to the custodians (%s); %d of them must answer:", r.Describe(), out, strings.Join(names, ", "), r.Roster().Threshold)
+	say(w, "  conclave custodian answer %s --identity FILE --out FILE", filepath.Base(out))
+	say(w, "Read them the fingerprint on the telephone. Then: conclave %s --config FILE --answer FILE …", command)
+}
+
+// Next says what is to be done when an epoch has begun.
+func Next(w io.Writer, begun *recovery.Begun) {
+	now, r := begun.State, begun.Request
+	say(w, "Epoch %d has begun on node %s. Next:", now.Cluster().Epoch, r.Node().ID)
+	say(w, "  conclave server --config FILE                       # here, as ever")
+	say(w, "  conclave ceremony unseal --identity FILE            # %d custodians", r.Roster().Threshold)
+	if now.AdministratorsUntil(now.Time()).IsZero() {
+		say(w, "  conclave ceremony appoint --request FILE            # custodians: an administrator")
+	}
+	if !r.Begin.Complete {
+		say(w, "  conclave pki revoke --role user --name NAME         # the administrator: who was dismissed in what is lost is known again")
+	}
+	if now.Cluster().Hold != nil {
+		say(w, "  conclave key release                                # the administrator: keys that were not revoked")
+	}
+	if r.Begin.Newcomer != nil {
+		say(w, "  rm *.answer                                         # also where they were sent: with this disk and PIN they open every key")
+	}
+	say(w, "  conclave node token NAME                            # others join; move their old data directories aside")
+	say(w, "  conclave ceremony roster --admit NAME --identity FILE   # custodians: so that these serve, too")
+}
+
+// Migrated says what is to be done after a migration.
+func Migrated(w io.Writer, begun *recovery.Begun) {
+	say(w, "The cluster was migrated to node %s.", begun.Request.Node().ID)
+	Next(w, begun)
+	say(w, "  conclave help migrate                               # from step 4: check the log, save a backup, then rotate-master")
+}
+
+func say(w io.Writer, format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) } // any: as fmt takes them

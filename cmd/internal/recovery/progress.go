@@ -1,0 +1,59 @@
+package recovery
+
+import (
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/epoch"
+)
+
+// Begun is the result of a recovery: the state with which the new epoch has begun, and the request that the custodians signed.
+type Begun struct {
+	State   *fsm.State
+	Request epoch.Request
+}
+
+// Progress receives events in the caller's goroutine, as they happen. It may be nil.
+type Progress func(Event)
+
+func (p Progress) of(e Event) {
+	if p != nil {
+		p(e)
+	}
+}
+
+// Event is a Reply, or one of the types below.
+type Event interface{ event() }
+
+// MadePIN reports that the PIN file of the new node's token was missing, and was created.
+type MadePIN struct{ Config config.Config }
+
+// Waiting reports a wait for the leases of nodes that may only be cut off.
+type Waiting struct{ For time.Duration }
+
+// Gap reports later logs that begin after the backup ends, so that all keys will be held.
+type Gap struct {
+	Err    error // matches ErrGap
+	Advice string
+}
+
+// Replayed reports the outcome of replaying a restriction that came after the backup.
+type Replayed struct {
+	Event   fsm.Event
+	Outcome fsm.Taken
+}
+
+// KeysTried reports how many keys have been tried so far.
+type KeysTried struct{ Done, All int }
+
+// DeviceKeepsKeys reports that a rehearsal could not wipe the keys that open the answers, because they are on a device.
+type DeviceKeepsKeys struct{}
+
+func (Reply) event()           {}
+func (MadePIN) event()         {}
+func (Waiting) event()         {}
+func (Gap) event()             {}
+func (Replayed) event()        {}
+func (KeysTried) event()       {}
+func (DeviceKeepsKeys) event() {}

@@ -1,0 +1,127 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// WithSurvivor opens what a stopped node has.
+func WithSurvivor(cfg config.Config, do func(*Survivor) error) (err error) {
+	m, err := datadir.LoadMembership(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	s := &Survivor{Dir: cfg.DataDir, Self: m.Node, Storage: datadir.RaftStorage(cfg.DataDir), Moved: cfg.PeerAddresses(), Lease: lease.Default()}
+	if cfg.Network == "wan" {
+		s.Lease = config.WANLease()
+	}
+	// Before the token is opened: a device's PIN is not tried for nothing.
+	if _, err := store.CheckBolt(datadir.RaftPath(s.Dir)); errors.Is(err, store.ErrLocked) {
+		return fmt.Errorf("the server of this node runs: stop it first (%w)", err)
+	}
+	t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
+	if errors.Is(err, hsm.ErrTokenNewer) {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("%w; only this node's token opens its data. Without it, go on with another node, or with a backup (conclave restore)", err)
+	}
+	defer func() { err = errors.Join(err, t.Close()) }()
+	if err := datadir.OwnToken(t, m); err != nil {
+		return err
+	}
+	s.Token = t
+	if err := s.Open(); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	return do(s)
+}
+
+// AskCustodians writes the request for the custodians to the new file out, unless the other members' replies speak against it.
+func (s *Survivor) AskCustodians(ctx context.Context, reason string, complete bool, out string, tell Progress) (epoch.Request, error) {
+	if err := wholefile.Vacant(out); err != nil {
+		return epoch.Request{}, err
+	}
+	replies := s.Ask(ctx)
+	for _, reply := range replies {
+		tell.of(reply)
+	}
+	if err := s.Judge(replies); err != nil {
+		return epoch.Request{}, err
+	}
+	r, err := s.Request(reason, complete)
+	if err != nil {
+		return r, err
+	}
+	return r, writeRequest(r, out)
+}
+
+// writeRequest writes the request for the custodians to a new file.
+func writeRequest(r epoch.Request, out string) error {
+	text, err := r.Encode()
+	if err != nil {
+		return err
+	}
+	return wholefile.Create(out, text, 0o644)
+}
+
+// readAnswers reads the custodians' files.
+func readAnswers(paths []string) ([]epoch.Answer, error) {
+	var all []epoch.Answer
+	for _, path := range paths {
+		text, err := textfile.Read(path, epoch.MaxFile)
+		if err != nil {
+			return nil, err
+		}
+		a, err := epoch.ParseAnswer(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		all = append(all, a)
+	}
+	return all, nil
+}
+
+// Recover goes on alone, as the custodians have signed.
+func (s *Survivor) Recover(ctx context.Context, files []string, tell Progress) (*Begun, error) {
+	r, err := waitingRequest(s.Dir)
+	if err != nil {
+		return nil, err
+	}
+	answers, err := readAnswers(files)
+	if err != nil {
+		return nil, err
+	}
+	signed, err := r.Signed(answers)
+	if err != nil {
+		return nil, err
+	}
+	// From now on, and not from the request: the server may have run since, and given leases.
+	tell.of(Waiting{s.longest()})
+	select {
+	case <-time.After(s.longest()):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if err := s.Judge(s.Ask(ctx)); err != nil {
+		return nil, err
+	}
+	if err := s.Begin(signed); err != nil {
+		return nil, err
+	}
+	return &Begun{s.State(), r}, nil
+}

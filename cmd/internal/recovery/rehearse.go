@@ -1,0 +1,174 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/guard"
+)
+
+// Rehearsed is what came of a rehearsal.
+type Rehearsed struct {
+	Cluster      string      `json:"cluster"`
+	Index        uint64      `json:"index"`
+	Time         time.Time   `json:"time"`
+	Events       uint64      `json:"events"`
+	Restrictions int         `json:"restrictions"` // in the files of --log
+	Keys         int         `json:"keys"`
+	Opened       int         `json:"versions_opened"`
+	Failed       []FailedKey `json:"failed"`
+	Seconds      float64     `json:"seconds"`
+}
+
+// FailedKey is a key version that did not open.
+type FailedKey struct {
+	Key     fsm.KeyName `json:"key"`
+	Version fsm.Version `json:"version"`
+	Error   string      `json:"error"`
+}
+
+// Rehearse opens a backup with custodians' shares, and each key in it, and uses none. Once there are enough shares all that this machine has of it goes, whatever happens.
+func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehearsed, err error) {
+	q, err := waitingRequest(r.cfg.DataDir)
+	if err != nil {
+		return done, err
+	}
+	if err := r.same(q); err != nil {
+		return done, err
+	}
+	answers, err := readAnswers(files)
+	if err == nil && !q.Rehearsal {
+		err = errors.New("the custodians were asked to restore the backup, and not for a rehearsal: make the request with --rehearse")
+	}
+	if err == nil {
+		err = q.Enough(answers)
+	}
+	if err != nil {
+		return done, err
+	}
+	defer func() { err = errors.Join(err, r.wipe()) }()
+	began := time.Now()
+	var master *hsm.Master
+	content, key, err := r.open(q, answers, func(secret ceremony.Secret) (err error) {
+		master, err = hsm.DeriveMaster(secret, r.saved.Cluster, r.saved.Master.Generation)
+		return err
+	})
+	defer master.Wipe()
+	if err != nil {
+		return done, err
+	}
+	if err := r.LogKeys.save(key); err != nil {
+		return done, err
+	}
+	state, err := content.State()
+	if err != nil {
+		return done, err
+	}
+	later, err := r.revoked(key)
+	if err != nil {
+		return done, err
+	}
+	done = Rehearsed{Cluster: r.saved.Cluster, Index: r.saved.Index, Time: r.saved.Time, Restrictions: len(later), Failed: []FailedKey{}}
+	for _, err := range content.Events() {
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			return done, err
+		}
+		done.Events++
+	}
+	err = r.tryKeys(ctx, state, master, &done)
+	done.Seconds = time.Since(began).Seconds()
+	return done, err
+}
+
+// tellEvery is how often long work says how far it is.
+const tellEvery = 10 * time.Second
+
+// tryKeys opens every version that the backup has material of. In the middle of a rotation some are under the former master.
+func (r *Restoration) tryKeys(ctx context.Context, state *fsm.State, master *hsm.Master, done *Rehearsed) error {
+	if err := tryUnder(ctx, r.token, state, master, done, r.tell); err != nil || state.Rotation().Left(state) == 0 {
+		return err
+	}
+	former, err := ceremony.OpenFormer(master, state.Rotation().Former)
+	if err != nil {
+		return fmt.Errorf("%d versions of keys are wrapped under the former master, which does not open: %w", state.Rotation().Left(state), err)
+	}
+	defer former.Wipe()
+	done.Keys = 0
+	return tryUnder(ctx, r.token, state, former, done, r.tell)
+}
+
+func tryUnder(ctx context.Context, t token.Token, state *fsm.State, master *hsm.Master, done *Rehearsed, tell Progress) error {
+	const atOnce = 1000
+	if err := t.ImportMaster(ctx, master, nil); err != nil {
+		return err
+	}
+	all, told := state.CountKeys().Living, time.Now()
+	for after := fsm.KeyName(""); ; {
+		keys := state.Keys("", after, atOnce)
+		if len(keys) == 0 {
+			return nil
+		}
+		for _, k := range keys {
+			for _, v := range k.Versions {
+				if len(v.Blob) == 0 || v.Generation%2 != master.Generation%2 {
+					continue // destroyed, or for the other master
+				}
+				err := guard.Opens(ctx, guard.KeysOf(t), guard.Wrapped(state.ClusterID(), k, v))
+				if ctx.Err() != nil {
+					return ctx.Err()
+				}
+				if err != nil {
+					done.Failed = append(done.Failed, FailedKey{k.Name, v.Version, err.Error()})
+					continue
+				}
+				done.Opened++
+			}
+			if done.Keys++; time.Since(told) >= tellEvery {
+				told = time.Now()
+				tell.of(KeysTried{done.Keys, all})
+			}
+		}
+		after = keys[len(keys)-1].Name
+	}
+}
+
+// wipe closes the token, and removes it: without it nobody can open the answers.
+func (r *Restoration) wipe() error {
+	err := r.token.Close()
+	r.token = nil
+	for _, path := range append(datadir.Locks(r.cfg.DataDir), datadir.TokenPath(r.cfg.DataDir), filepath.Join(r.cfg.DataDir, datadir.RequestFile)) {
+		if gone := os.Remove(path); !errors.Is(gone, os.ErrNotExist) {
+			err = errors.Join(err, gone)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("not everything of the rehearsal is wiped; delete the files that are named here: %w", err)
+	}
+	if r.cfg.HSM.Type != config.SoftType {
+		r.tell.of(DeviceKeepsKeys{})
+	}
+	return nil
+}
+
+// Err returns an error of kind NotVerified unless every key opened.
+func (done Rehearsed) Err() error {
+	if len(done.Failed) == 0 {
+		return nil
+	}
+	return kind.New(kind.NotVerified, fmt.Sprintf("%d versions of keys do not open, the first one of %s: %s", len(done.Failed), done.Failed[0].Key, done.Failed[0].Error),
+		map[string]string{kind.MetaTry: "another backup, and save a new one now: conclave backup save FILE"})
+}

@@ -1,0 +1,358 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/journal"
+	"github.com/conclave-vault/conclave/vault/members"
+)
+
+// Restoration brings a cluster back from a backup, on a node that belongs to none yet.
+type Restoration struct {
+	// LogKeys say which node's log key a rehearsal saves, if any.
+	LogKeys LogKeys
+	// Network is how the members that the backup has are called. Nil: TCP.
+	Network cluster.Network
+
+	cfg   config.Config
+	token token.Token
+	file  *backup.File
+	saved backup.Manifest
+	later []later
+	tell  Progress
+}
+
+// Open checks a backup and the later logs, and opens the new node's token. The caller closes the result.
+func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys ...*datakey.Key) (_ *Restoration, err error) {
+	if err := mayReceive(cfg); err != nil {
+		return nil, err
+	}
+	r := &Restoration{cfg: cfg, tell: tell}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, r.Close())
+		}
+	}()
+	if r.file, err = backup.Open(path); err != nil {
+		return nil, err
+	}
+	if r.saved = r.file.Manifest(); r.saved.Since > 0 {
+		return nil, fmt.Errorf("%s has only what was revoked since a backup: give it with --log, and the backup in its place", path)
+	}
+	if !r.saved.InRoster() {
+		return nil, fmt.Errorf("node %s, which wrote %s, is not in the custodians' roster: anybody could have made it, and nothing was restored; take a backup that another node wrote", r.saved.Node, path)
+	}
+	for _, log := range logs {
+		l, err := openLater(log, r.saved, logKeys)
+		if err != nil {
+			return nil, fmt.Errorf("--log %s: %w", log, err)
+		}
+		l.path = log
+		r.later = append(r.later, l)
+	}
+	r.token, err = newToken(cfg, tell)
+	return r, err
+}
+
+// mayReceive refuses a node on which a cluster from elsewhere cannot begin.
+func mayReceive(cfg config.Config) error {
+	if _, err := datadir.LoadMembership(cfg.DataDir); !errors.Is(err, datadir.ErrNoCluster) && !datadir.HalfRestored(cfg.DataDir) {
+		return errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: keep it, "+
+			"and either give data_dir a new path, or go on with what is there (conclave recover)", cfg.DataDir), err)
+	}
+	return cfg.MayBegin()
+}
+
+// newToken opens the token of a node that belongs to no cluster yet, and makes it and its PIN if they are missing.
+func newToken(cfg config.Config, tell Progress) (token.Token, error) {
+	made, err := token.MakePIN(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if made {
+		tell.of(MadePIN{cfg})
+	}
+	return token.OpenOrCreate(cfg, slog.New(slog.DiscardHandler))
+}
+
+// emptySurvivor is such a node, without what an earlier try left.
+func emptySurvivor(cfg config.Config, t hsm.Token) (*Survivor, error) {
+	for _, name := range []string{datadir.JournalDir, datadir.ClusterDir, datadir.NotesDir, datadir.EventsFile} {
+		if err := os.RemoveAll(filepath.Join(cfg.DataDir, name)); err != nil {
+			return nil, err
+		}
+	}
+	s := &Survivor{Dir: cfg.DataDir, Self: cfg.Member().ID, Token: t, Storage: datadir.RaftStorage(cfg.DataDir)}
+	s.Storage.Bootstrap = true // there is nothing yet
+	return s, nil
+}
+
+// WithRestrictions adds the file with what was revoked after a backup that a node has saved beside it: whoever forgets it gives those rights back.
+func WithRestrictions(path string, logs []string) ([]string, error) {
+	own := autobackup.Restrictions(path)
+	beside, err := os.Stat(own)
+	if errors.Is(err, os.ErrNotExist) {
+		return logs, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(logs, func(log string) bool {
+		named, err := os.Stat(log)
+		return err == nil && os.SameFile(beside, named)
+	}) {
+		return logs, nil
+	}
+	return append(slices.Clone(logs), own), nil
+}
+
+// Close closes the files and the token.
+func (r *Restoration) Close() (err error) {
+	for _, l := range r.later {
+		err = errors.Join(err, l.close())
+	}
+	if r.file != nil {
+		err = errors.Join(err, r.file.Close())
+	}
+	if r.token != nil {
+		err = errors.Join(err, r.token.Close())
+	}
+	return err
+}
+
+// known is the time up to which it is known what was revoked.
+func (r *Restoration) known() (until fsm.Time) {
+	for _, l := range r.later {
+		if l.first <= r.saved.Log.Size {
+			until = max(until, l.until)
+		}
+	}
+	return until
+}
+
+// files is one hash of the backup and of what --log gives, in whatever order.
+func (r *Restoration) files() [32]byte {
+	sums := [][32]byte{}
+	for _, l := range r.later {
+		sums = append(sums, l.sum)
+	}
+	slices.SortFunc(sums, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
+	all := sha256.New()
+	for _, sum := range append([][32]byte{r.file.Sum()}, sums...) {
+		all.Write(sum[:])
+	}
+	return [32]byte(all.Sum(nil))
+}
+
+// latest is the last epoch that is known, of which the next must differ: nodes of both may run again some day.
+func (r *Restoration) latest() uint32 {
+	epoch := r.saved.Epoch
+	for _, l := range r.later {
+		epoch = max(epoch, l.epoch)
+	}
+	return epoch
+}
+
+// since are the rosters that came after the backup, as far as they are known: nodes of the newest must be off, too.
+func (r *Restoration) since() []fsm.Roster {
+	newest := r.saved.Rosters
+	for _, l := range r.later {
+		if len(l.rosters) > len(newest) {
+			newest = l.rosters
+		}
+	}
+	return newest[len(r.saved.Rosters):]
+}
+
+// Request writes what the custodians are to sign.
+func (r *Restoration) Request(reason string, complete, rehearsal bool, out string) (epoch.Request, error) {
+	if err := r.judgeGaps(complete); err != nil {
+		return epoch.Request{}, err
+	}
+	n, err := members.Newcomer(r.cfg.Member(), r.token, r.saved.Cluster)
+	if err != nil {
+		return epoch.Request{}, err
+	}
+	if lacks := slices.DeleteFunc(slices.Clone(r.saved.Algorithms), func(a string) bool { return slices.Contains(n.Device.Algorithms, a) }); len(lacks) > 0 {
+		return epoch.Request{}, fmt.Errorf("the HSM of this node (%s) cannot use %s, which keys in the backup need: take another one", n.Device.HSM, strings.Join(lacks, ", "))
+	}
+	q := epoch.Request{Chain: r.saved.Rosters, Until: fsm.TimeOf(r.saved.Time), Generation: r.saved.Master.Generation, Rehearsal: rehearsal, Since: r.since(), Begin: fsm.BeginEpoch{
+		Epoch: r.latest() + 1, Base: r.saved.Index, Size: r.saved.Log.Size, Root: r.saved.Log.Root, Complete: complete, Known: r.known(), Files: r.files(), Reason: reason, Newcomer: &n,
+		Roster: nextRoster(r.saved.Rosters, n.RosterNode()), Expires: expiry(),
+	}}
+	if err := datadir.KeepRequest(r.cfg.DataDir, q); err != nil {
+		return epoch.Request{}, err
+	}
+	return q, writeRequest(q, out)
+}
+
+// same tells whether the custodians were asked for this backup.
+func (r *Restoration) same(q epoch.Request) error {
+	if q.Begin.Files != r.files() {
+		return errors.New("the custodians were asked for another backup, or with other files of --log: give the same ones, or make the request anew")
+	}
+	return nil
+}
+
+// Restore does what the custodians have signed. Until the membership is written the node belongs to no cluster, and whatever an earlier try left goes first.
+func (r *Restoration) Restore(ctx context.Context, files []string) (*Begun, error) {
+	q, err := waitingRequest(r.cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.same(q); err != nil {
+		return nil, err
+	}
+	answers, err := readAnswers(files)
+	if err != nil {
+		return nil, err
+	}
+	signed, err := q.Signed(answers)
+	if err != nil {
+		return nil, err
+	}
+	content, key, err := r.open(q, answers, nil)
+	if err != nil {
+		return nil, err
+	}
+	s, err := emptySurvivor(r.cfg, r.token)
+	if err != nil {
+		return nil, err
+	}
+	s.Network = r.Network
+	if err := errors.Join(r.fill(ctx, s, content, signed, key), s.Close()); err != nil {
+		return nil, err
+	}
+	return &Begun{s.State(), q}, nil
+}
+
+// open decrypts the backup with the custodians' shares. Also has the master secret before it is wiped; nil: nobody else needs it.
+func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ceremony.Secret) error) (*backup.Content, *ceremony.BackupIdentity, error) {
+	secret, err := q.Secret(r.token.Exchange(), r.saved.Master, answers)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer secret.Wipe()
+	key, err := ceremony.BackupKey(secret, r.saved.Cluster, r.saved.Master.Generation)
+	if err != nil {
+		return nil, nil, err
+	}
+	content, err := r.file.Content(key)
+	if err == nil && also != nil {
+		err = also(secret)
+	}
+	return content, key, err
+}
+
+// fill makes an empty node the cluster's only one.
+func (r *Restoration) fill(
+	ctx context.Context, s *Survivor, content *backup.Content, signed fsm.BeginEpoch, key *ceremony.BackupIdentity,
+) error {
+	state, err := content.State()
+	if err != nil {
+		return err
+	}
+	if err := s.begun(state); err != nil {
+		return err
+	}
+	if err := s.nobodyAnswers(ctx); err != nil {
+		return err
+	}
+	if err := putLog(s.journal, state.Cluster().Floor, content.Events()); err != nil {
+		return err
+	}
+	index := max(state.Applied()+1, s.remains.Next())
+	if err := s.apply(index, signed, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
+		return err
+	}
+	if err := r.takeAgain(s, key); err != nil {
+		return err
+	}
+	s.membership = members.Alone(state.ClusterID(), *signed.Newcomer)
+	return s.install()
+}
+
+// putLog puts a lifecycle log on this disk.
+func putLog(j *journal.Journal, floor fsm.Floor, from iter.Seq2[[]byte, error]) error {
+	const atOnce = 1024
+	if err := j.Raise(floor.Leaf, floor.Frontier); err != nil {
+		return err
+	}
+	leaf := floor.Leaf
+	var events [][]byte
+	write := func() error {
+		err := j.AppendAll(leaf, events)
+		leaf, events = leaf+uint64(len(events)), events[:0]
+		return err
+	}
+	for event, err := range from {
+		if err != nil {
+			return err
+		}
+		if events = append(events, event); len(events) == atOnce {
+			if err := write(); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(write(), j.Sync())
+}
+
+// revoked reads what took a right away after the backup, in its order. Logs of two epochs can have different events at one leaf: both count.
+func (r *Restoration) revoked(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
+	known := map[string]bool{}
+	for _, l := range r.later {
+		events, err := l.read(key)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range events {
+			if text := string(e.Encode()); !known[text] {
+				known[text], all = true, append(all, e)
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b fsm.Event) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Leaf, b.Leaf)) })
+	return all, nil
+}
+
+// takeAgain applies what took a right away after the backup, in its order, and says of each what came of it.
+func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error {
+	all, err := r.revoked(key)
+	if err != nil {
+		return err
+	}
+	for _, e := range all {
+		c, err := fsm.DecodeCommand(e.Command)
+		if err != nil {
+			return fmt.Errorf("%s of %s at %s: %w", e.Action, e.Subject, e.Time, err)
+		}
+		taken, events := s.machine.TakeAgain(s.State().Applied()+1, fsm.Entry{Command: c, Actor: e.Actor, Time: fsm.TimeOf(time.Now())}, e.Time)
+		s.keep(events)
+		r.tell.of(Replayed{e, taken})
+	}
+	return nil
+}

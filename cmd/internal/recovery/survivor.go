@@ -1,0 +1,286 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/rejoin"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/journal"
+	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/replica"
+)
+
+// ErrLives: most of the nodes could still act, so there is nothing to recover.
+var ErrLives = errors.New("the cluster is not lost")
+
+// Survivor is a stopped node of a cluster that was lost. WithSurvivor makes one from a configuration.
+type Survivor struct {
+	Dir     string
+	Self    fsm.NodeID
+	Token   hsm.Token
+	Storage cluster.Config            // raft's
+	Network cluster.Network           // nil: TCP
+	Moved   map[cluster.NodeID]string // where members are found that have moved
+	Lease   lease.Config
+
+	rest    datadir.Keys // set by Open and begun
+	journal *journal.Journal
+	remains *cluster.Remains
+	machine *fsm.Machine
+	late    []fsm.Event // that the journal does not have yet
+
+	membership members.Membership // of a node that is restored, and becomes a member with the new epoch
+}
+
+// Open reads the state as the disk has it, the entries that may never have been committed included. Nothing is written.
+func (s *Survivor) Open() (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.Close())
+		}
+	}()
+	if err := s.unlock(); err != nil {
+		return err
+	}
+	if err := datadir.SettleEvents(s.Dir, s.Storage, s.rest); err != nil {
+		return err
+	}
+	if s.journal, err = datadir.OpenLog(s.Dir, s.rest.Logs); err != nil {
+		return err
+	}
+	s.Storage.Recorded = replica.New(replica.Config{Journal: s.journal}).Recorded()
+	if s.remains, err = cluster.OpenRemains(s.Storage); err != nil {
+		return err
+	}
+	s.machine = fsm.New()
+	return s.remains.Replay(s.machine.Restore, func(index uint64, command []byte) error {
+		_, events, err := s.machine.Apply(index, command)
+		s.keep(events)
+		return err
+	})
+}
+
+// unlock asks the token for the keys of the data directory.
+func (s *Survivor) unlock() (err error) {
+	s.rest, err = datadir.OpenKeys(s.Token)
+	s.Storage.Sealer = s.rest.Ring
+	return err
+}
+
+// begun opens an empty node with a state from elsewhere.
+func (s *Survivor) begun(state *fsm.State) (err error) {
+	if err := s.unlock(); err != nil {
+		return err
+	}
+	if s.journal, err = datadir.OpenLog(s.Dir, s.rest.Logs); err != nil {
+		return err
+	}
+	s.machine = fsm.Continue(state)
+	s.remains, err = cluster.OpenRemains(s.Storage)
+	return err
+}
+
+// keep remembers events that the journal lacks.
+func (s *Survivor) keep(events []fsm.Event) {
+	next := s.journal.Next()
+	s.late = append(s.late, slices.DeleteFunc(events, func(e fsm.Event) bool { return e.Leaf < next })...)
+}
+
+// Close closes the node's files, but not its token.
+func (s *Survivor) Close() (err error) {
+	if s.remains != nil {
+		err = s.remains.Close()
+	}
+	if s.journal != nil {
+		err = errors.Join(err, s.journal.Close())
+	}
+	s.remains, s.journal = nil, nil
+	return err
+}
+
+// State is the one that was read.
+func (s *Survivor) State() *fsm.State { return s.machine.Publish() }
+
+// Reply is what another member says when this one asks whether the cluster lives.
+type Reply struct {
+	Node fsm.NodeID
+	cluster.Standing
+	Err error
+}
+
+// askTime bounds the wait for a machine that is off.
+const askTime = 5 * time.Second
+
+// off reports whether an error says that nobody of the cluster answers: whoever answers anything runs, and may use keys, also one that has joined anew since.
+func off(err error) bool {
+	return errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrOutcomeUnknown) && !errors.Is(err, cluster.ErrReplaced)
+}
+
+// Ask calls every other member, with this node's own key.
+func (s *Survivor) Ask(ctx context.Context) []Reply { return s.call(ctx, s.Self) }
+
+// call calls every member but one.
+func (s *Survivor) call(ctx context.Context, but fsm.NodeID) []Reply {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	state := s.State()
+	words := []Reply{}
+	for _, n := range state.Nodes() {
+		if n.ID != but {
+			words = append(words, Reply{Node: n.ID})
+		}
+	}
+	var all sync.WaitGroup
+	for i := range words {
+		n, _ := state.Node(words[i].Node)
+		to := cluster.Member{ID: cluster.NodeID(n.ID), Addr: cmp.Or(s.Moved[cluster.NodeID(n.ID)], n.ClusterAddr), Key: n.IdentityKey}
+		all.Go(func() {
+			words[i].Standing, words[i].Err = cluster.AskStanding(ctx, s.Network, state.ClusterID(), cluster.NodeID(s.Self), s.Token.Identity(), to)
+		})
+	}
+	all.Wait()
+	return words
+}
+
+// nobodyAnswers refuses to restore a cluster of which a node runs. The new node's key is strange to it, so any answer tells.
+func (s *Survivor) nobodyAnswers(ctx context.Context) error {
+	for _, w := range s.call(ctx, "") { // its name may have been another machine's
+		if !off(w.Err) {
+			return fmt.Errorf("%w: node %s of the backup runs. If its cluster has a leader nothing is to be restored; else go on with its disk (conclave recover), or stop its server if it is to be given up", ErrLives, w.Node)
+		}
+	}
+	return nil
+}
+
+// Judge refuses to go on alone where others could go on too, or have more. Both halves would sign with the same keys.
+func (s *Survivor) Judge(words []Reply) error {
+	newest := Reply{Node: s.Self, Standing: cluster.Standing{Last: s.remains.Last()}}
+	all, voters := s.remains.Voters(), []string{}
+	if slices.Contains(all, cluster.NodeID(s.Self)) {
+		voters = append(voters, "this node")
+	}
+	for _, w := range words {
+		switch {
+		case errors.Is(w.Err, cluster.ErrNotMember):
+			return fmt.Errorf("%w: node %s answers that this node is no member any more, so the others went on without it: %s",
+				ErrLives, w.Node, rejoin.Advice)
+		case off(w.Err):
+			continue
+		case w.Err != nil:
+			return fmt.Errorf("%w: node %s runs, but does not say whether it follows a leader (%w): mend it, or stop its server if it is to be given up, and try again", ErrLives, w.Node, w.Err)
+		case w.Leader != "" && fsm.NodeID(w.Leader) != s.Self:
+			return fmt.Errorf("%w: node %s follows node %s: start this node as ever (conclave server)", ErrLives, w.Node, w.Leader)
+		case w.Votes:
+			voters = append(voters, string(w.Node))
+		}
+		if newest.Last.Before(w.Last) {
+			newest = w
+		}
+	}
+	if len(voters) > len(all)/2 {
+		return fmt.Errorf("%w: %s can elect a leader: start this node as ever (conclave server)", ErrLives, strings.Join(voters, " and "))
+	}
+	if newest.Node != s.Self {
+		return fmt.Errorf("node %s has entries that this node lacks (up to %d, and here %d): recover on that machine", newest.Node, newest.Last.Index, s.remains.Last().Index)
+	}
+	return nil
+}
+
+// longest is how long another node can go on using keys after it has lost the others.
+func (s *Survivor) longest() time.Duration {
+	if s.State().Barriers().HasAvailable() {
+		return s.Lease.W(s.Lease.Available)
+	}
+	return s.Lease.W(s.Lease.D)
+}
+
+// Request is what custodians sign. It is kept, so that their answers are for the same.
+func (s *Survivor) Request(reason string, complete bool) (epoch.Request, error) {
+	state := s.State()
+	self, member := state.Node(s.Self)
+	chain := state.Rosters()
+	switch {
+	case len(chain) == 0:
+		return epoch.Request{}, errors.New("the cluster has no master yet, so there are no keys to go on with: found another one (conclave init)")
+	case !member || self.RemovedAt != 0:
+		return epoch.Request{}, fmt.Errorf("by its own log node %s is no member any more, or was ordered to leave: recover on another machine", s.Self)
+	}
+	tree := state.Tree()
+	begin := fsm.BeginEpoch{
+		Epoch: state.Cluster().Epoch + 1, Base: state.Applied(), Size: tree.Size, Root: tree.Root, Complete: complete, Reason: reason,
+		Roster: nextRoster(chain, self.RosterNode()), Expires: expiry(),
+	}
+	r := epoch.Request{Begin: begin, Chain: chain, Until: state.Time()}
+	return r, datadir.KeepRequest(s.Dir, r)
+}
+
+// nextRoster has the same custodians, and one node.
+func nextRoster(chain []fsm.Roster, only fsm.RosterNode) fsm.Roster {
+	next := chain[len(chain)-1]
+	next.Version, next.Previous, next.Nodes, next.Signatures = next.Version+1, fsm.RosterHash(next), []fsm.RosterNode{only}, nil
+	return next
+}
+
+// expiry of a request that is made now.
+func expiry() fsm.Time { return fsm.TimeOf(time.Now().Add(epoch.Lifetime)) }
+
+// waitingRequest is the one that answers are for. It may have come too late for them.
+func waitingRequest(dir string) (epoch.Request, error) {
+	r, err := datadir.KeptRequest(dir)
+	if err == nil {
+		err = r.Timely(time.Now())
+	}
+	return r, err
+}
+
+// Begin has the new epoch begin here. Before the snapshot has its name the node is what it was; afterwards it is the cluster.
+func (s *Survivor) Begin(c fsm.BeginEpoch) error {
+	if err := s.apply(s.remains.Next(), c, fsm.ActorOf(s.State().ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
+		return err
+	}
+	return s.install()
+}
+
+// apply changes the state that was read.
+func (s *Survivor) apply(index uint64, c fsm.Command, who fsm.Actor) error {
+	r, events := s.machine.ApplyAlone(index, fsm.Entry{Command: c, Actor: who, Time: fsm.TimeOf(time.Now())})
+	s.keep(events)
+	return control.Refusal(r)
+}
+
+// install begins a raft group of this node with the state.
+func (s *Survivor) install() error {
+	state := s.State()
+	self, _ := state.Node(s.Self)
+	if err := datadir.PendingOf(state, s.late).Save(s.Dir, s.rest.Logs); err != nil {
+		return err
+	}
+	only := cluster.Member{ID: cluster.NodeID(self.ID), Addr: self.ClusterAddr, Key: self.IdentityKey}
+	if err := s.remains.Begin(only, state.Applied(), state.WriteSnapshot); err != nil {
+		return err
+	}
+	if s.membership.Node != "" {
+		if err := datadir.SaveMembership(s.Dir, s.membership); err != nil {
+			return err
+		}
+	}
+	err := errors.Join(s.remains.Close(), s.journal.Close())
+	s.remains, s.journal = nil, nil
+	if err != nil {
+		return err
+	}
+	return datadir.SettleEvents(s.Dir, s.Storage, s.rest)
+}
