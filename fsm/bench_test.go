@@ -59,3 +59,34 @@ func BenchmarkDigest(b *testing.B) {
 		s.m.Publish().Digest()
 	}
 }
+
+// permitting returns a call that asks for a use as the guard does, with a copy of the key on its stack.
+func permitting(t testing.TB, op fsm.Action) func() {
+	t.Helper()
+	s := cluster(t, false)
+	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ed25519", Material: material(1)})
+	state, key := s.m.Publish(), s.key("k")
+	return func() {
+		k := key
+		if p := state.Permit(op, &k, k.Versions[0], ""); !p.Allowed {
+			t.Fatal(p.Message)
+		}
+	}
+}
+
+func TestPermitAllocatesNothing(t *testing.T) {
+	for _, op := range []fsm.Action{fsm.OpSign, fsm.OpVerify, fsm.OpDecrypt} {
+		if n := testing.AllocsPerRun(10, permitting(t, op)); n != 0 {
+			t.Errorf("%s: %v allocations", op, n)
+		}
+	}
+}
+
+// BenchmarkPermit measures the decision that precedes and follows every signature.
+func BenchmarkPermit(b *testing.B) {
+	permit := permitting(b, fsm.OpSign)
+	b.ReportAllocs()
+	for b.Loop() {
+		permit()
+	}
+}

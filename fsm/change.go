@@ -114,8 +114,8 @@ func (c ChangeKey) supersedes(x *execution) (against []string) {
 	k := *x.state.KeyRecord(c.Name)
 	k.Versions = slices.Clone(k.Versions)
 	for i, v := range k.Versions {
-		if was := v.stillSuspended().Suspension; was != nil && v.underlying() < StateCompromised && was.Reason != c.Reason && (c.Version == 0 || c.Version == v.Version) {
-			against = []string{fmt.Sprintf("it was suspended anew (%s) after an earlier suspension (%s)", clip(c.Reason), clip(was.Reason))}
+		if was := v.status(); was.resumable() && was.by.Reason != c.Reason && (c.Version == 0 || c.Version == v.Version) {
+			against = []string{fmt.Sprintf("it was suspended anew (%s) after an earlier suspension (%s)", clip(c.Reason), clip(was.by.Reason))}
 			k.Versions[i].Suspension = &Suspension{x.index, c.Reason}
 			if v.underlying() == StateSuspended {
 				k.Versions[i].Reason = c.Reason
@@ -276,18 +276,13 @@ func (c ChangeKey) concerns(_ *State, r *Resource) {
 	}
 }
 
-// stopped reports whether there is such a key, and its primary version was suspended and never resumed. Unlike suspension, it lasts through a compromise.
-func (k *Key) stopped() bool {
-	return k != nil && !k.Destroyed() && k.PrimaryVersion().stillSuspended().Suspension != nil
-}
-
 // restarted is k when a command with the right to resume, and its approval, puts another version into use. That ends the key's suspension for its compromised
 // versions, which cannot be resumed themselves: else nobody could rewrap what they protected without that right, for ever.
 func (k Key) restarted() Key {
 	if !k.stopped() {
 		return k
 	}
-	ended := *k.PrimaryVersion().stillSuspended().Suspension
+	ended := k.status().by
 	k.Versions = slices.Clone(k.Versions)
 	for i, v := range k.Versions {
 		k.Versions[i] = v.bystander(ChangeKey{Action: ActionResume}, 0, ended)
@@ -332,15 +327,6 @@ func (c ChangeKey) checkWait(x *execution, k Key) (ChangeKey, error) {
 	}
 	c.After = c.After.Truncate(time.Millisecond) // the log's resolution
 	return c, nil
-}
-
-// suspension is that of the key as a whole, which is its primary version's; zero if there is none. It lasts through a deactivation and a scheduled destruction.
-func (k Key) suspension() Suspension {
-	v := k.PrimaryVersion().stillSuspended()
-	if v.Suspension == nil || v.underlying() == StateCompromised {
-		return Suspension{}
-	}
-	return *v.Suspension
 }
 
 // mayActivate refuses to put another version of a suspended key into use, now or on a date.

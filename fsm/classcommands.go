@@ -191,7 +191,7 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 			if x.state.cluster.Lockdown(k) != nil {
 				ends = append(ends, x.state.Approvals().Rule(approveLift))
 			}
-			if slices.ContainsFunc(k.Versions, KeyVersion.resumable) {
+			if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.status().resumable() }) {
 				ends = append(ends, x.state.Approvals().For(ActionResume.Deed(), &was)...)
 			}
 		}

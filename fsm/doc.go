@@ -16,7 +16,8 @@
 //	a field            a line in the struct, with the next free number: log, snapshot and digest follow. Older releases refuse it, so it
 //	                   has the tag level:"2", as a new row of actions.go has the trait Level2: see levelneeds.go
 //	a kind of object   a field of State and a row of kinds, both in state.go
-//	a rule for use     permit.go (State.Permit in epoch.go adds the holds after a restore); if it looks at more than the key and its class, also what vault/guard compares before it remembers an answer (decisions.go)
+//	a rule for use     a row of stops in permit.go; if it looks at more than the key and its class, also what
+//	                   vault/guard compares before it remembers an answer (decisions.go)
 //	an approval        its operation in the action's row, and x.demand or x.need before the command changes anything (approvals.go). The request follows by itself
 //	a limit            a constant beside the command that enforces it; limits.go has the general ones
 //

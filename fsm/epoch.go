@@ -320,32 +320,6 @@ func firstHeldByName(s *State) (name KeyName) {
 	return name
 }
 
-// Permit is PermitFor with what the state says beyond the key: a theft under another name, a lockdown, a hold.
-// A key that is held is used for nothing but a look at old signatures.
-func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
-	class, _ := s.Classes().Get(k.Class)
-	p := PermitFor(op, class, k, v, reason)
-	if p.Allowed && v.StolenTwin(s) {
-		p = permitTwin(p, op, k)
-	}
-	if l := s.cluster.Lockdown(k); p.Allowed && l != nil {
-		p = l.permit(p, op, class, k, reason)
-	}
-	if !p.Allowed || !s.cluster.Hold.Holds(k) {
-		return p
-	}
-	if op.Deed().use == verifies && !k.onlyVerifies(op) {
-		p.Warning = "the key is held since a new epoch began: it may have been revoked in the former one"
-		return p
-	}
-	if k.heldByName() {
-		return denyUse(CodeState, "the key is held since a new epoch began: something was taken away from it before, and that could not be applied again; "+
-			"an administrator looks what it was (conclave log list --action key.hold), does it, and releases the key: conclave key release %s", k.Name)
-	}
-	return denyUse(CodeState, "the key is held since a new epoch began at %s: the cluster lost its latest entries, and the key may have been revoked in one of them; "+
-		"an administrator who knows that it was not releases it: conclave key release %s (or --class, --label)", stamp(s.cluster.Hold.Since), k.Name)
-}
-
 // ReleaseKeys ends a hold: of one key, of a class, of what has a label, or of everything.
 type ReleaseKeys struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`

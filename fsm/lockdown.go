@@ -97,16 +97,6 @@ func (c *Cluster) leavesLockdown(was, is *Key) bool {
 	return slices.ContainsFunc(c.Lockdowns, func(l Lockdown) bool { return c.locks(l.Selector, was) && !c.locks(l.Selector, is) })
 }
 
-// permit is what a lockdown leaves of a use: what the class allows for a suspended key.
-func (l *Lockdown) permit(p Permission, op Action, c Class, k *Key, reason string) Permission {
-	suspended := PermitFor(op, c, k, KeyVersion{State: StateSuspended}, reason)
-	if !suspended.Allowed {
-		return denyUse(CodeState, "the key is suspended by a lockdown (%s); it ends with approval: conclave lockdown lift %s --reason WHY", clip(l.Reason), l.Selector)
-	}
-	p.Warning = cmp.Or(p.Warning, suspended.Warning)
-	return p
-}
-
 // StartLockdown begins one. If the selector has one already it gets the new reason, and what was approved to lift it no longer counts.
 type StartLockdown struct {
 	Selector `cbor:"1,keyasint,omitzero"`

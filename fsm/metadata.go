@@ -281,7 +281,8 @@ func (c UpdateKey) takes(k *Key) (parts []Command) {
 
 // endsLater is the end of a version that is not here, which may have been the end of the key. It fails, and that holds the key.
 func (c UpdateKey) endsLater(k *Key) []Command {
-	if _, has := k.Version(cmp.Or(c.Version, k.Primary)); has || c.DeactivateAt == nil || c.DeactivateAt.IsZero() || k.PrimaryVersion().underlying() >= StateDeactivated {
+	_, has := k.Version(cmp.Or(c.Version, k.Primary))
+	if has || c.DeactivateAt == nil || c.DeactivateAt.IsZero() || k.status().underlying >= StateDeactivated {
 		return nil
 	}
 	return []Command{UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: c.DeactivateAt}}

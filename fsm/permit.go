@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -18,73 +19,240 @@ type Permission struct {
 	Message   string // of a refusal: why, and what to do
 }
 
-// Permit is NIST SP 800-57 Part 1 Rev. 5 §7 as a table: may op be done with version v of a key of class c (State.Class), for reason? It is
-// evaluated before and after every use; it knows nothing of leases, roles or which version is primary.
-//
-// What the state forbids for good is refused as that, also where the class asks for approvals: no number of approvals helps.
-func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
-	if c.Name == "" {
-		return denyUse(CodeInvalid, "the key's class is not known")
+// Permit decides whether op may be done with version v of key k, for the given reason. It is evaluated before and after every
+// use. It knows nothing of leases, roles or which version is primary. Allowing an ordinary use allocates nothing.
+func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
+	a := newAttempt(op, s.Classes().Record(k.Class), k, &v, reason)
+	a.lockdown = s.cluster.Lockdown(k)
+	a.note(duplicateCompromised, v.StolenTwin(s))
+	a.note(lockedDown, a.lockdown != nil)
+	if s.cluster.Hold.Holds(k) {
+		a.heldSince = s.cluster.Hold.Since
+		a.note(held, true)
+		a.note(heldByName, k.heldByName())
 	}
-	if ValidReason(reason) != nil {
-		return denyUse(CodeInvalid, "the reason has at most %d bytes of UTF-8 without control characters", MaxReason)
+	return a.decide()
+}
+
+// stops lists everything that can stop a use, in order. A rule runs if its condition holds. It gets the permission so far and
+// returns it, perhaps with a warning, or refuses. The first refusal is the answer, so what is permanent comes before what an
+// administrator can lift.
+var stops = [...]struct {
+	when condition
+	rule func(attempt, Permission) Permission
+}{
+	{keyDestroyed, attempt.ifDestroyed},
+	{publicOnly, attempt.ifPrivateKeyAbsent},
+	{always, attempt.byPurpose},
+	{always, attempt.ifInvalid},
+	{paused, attempt.ifPaused},
+	{always, attempt.byState},
+	{publicOnly, attempt.ifPartnerKeyStopped},
+	{waitsInSuspendedKey, attempt.ifKeySuspended},
+	{neverExportable, attempt.ifNeverExportable},
+	{duplicateCompromised, attempt.ifDuplicateCompromised},
+	{lockedDown, attempt.ifLockedDown},
+	{held, attempt.ifHeld},
+}
+
+// condition is a set of facts about a version, its key and the cluster.
+type condition uint16
+
+const (
+	always               condition = 1 << iota
+	keyDestroyed                   // every version is destroyed
+	publicOnly                     // the private key is somebody else's
+	paused                         // the version is deactivated, and suspended with its key
+	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
+	neverExportable                // see Key.NeverExportable
+	duplicateCompromised           // the same material is compromised under another name
+	lockedDown                     // a lockdown chooses the key
+	held                           // the key is held after a restore
+	heldByName                     // it is held because a restriction could not be replayed
+)
+
+// attempt is one use, with all that the rules need to know of it. It is passed by value and points neither to the key nor to
+// the version: a pointer that is passed to a function of a table escapes, and the caller's key would move to the heap.
+type attempt struct {
+	op     Action
+	deed   *Deed
+	reason string
+
+	facts             condition
+	state             KeyState
+	exportable        bool
+	processingEndedAt Time // zero: the recipient period has not ended
+	name              KeyName
+	issues            Issues
+	class             *Class    // nil: it is not known
+	lockdown          *Lockdown // if lockedDown
+	heldSince         Time      // if held
+}
+
+// newAttempt collects what the key and its class say. Permit adds what the rest of the state says.
+func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) attempt {
+	a := attempt{
+		op: op, deed: op.Deed(), reason: reason,
+		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, issues: k.Issues, class: class,
 	}
-	if use := op.Deed().use; v.Paused() && use != protects && use != verifies { // it must be allowed for a suspended version, too
-		if p := Permit(op, c, KeyVersion{State: StateSuspended}, reason); !p.Allowed {
-			return p
+	if v.Dates != nil {
+		a.processingEndedAt = v.Dates.ProcessingEndedAt
+	}
+	a.note(keyDestroyed, k.Destroyed())
+	a.note(publicOnly, k.PublicOnly)
+	a.note(paused, v.status().paused())
+	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
+	a.note(neverExportable, k.NeverExportable)
+	return a
+}
+
+func (a *attempt) note(c condition, holds bool) {
+	if holds {
+		a.facts |= c
+	}
+}
+
+func (a *attempt) is(c condition) bool { return a.facts&c != 0 }
+
+func (a *attempt) decide() Permission {
+	p := allowUse()
+	for i := range stops {
+		if stop := &stops[i]; a.is(stop.when) {
+			if p = stop.rule(*a, p); !p.Allowed {
+				break
+			}
 		}
 	}
-	state := v.State
-	var p Permission
-	switch deed := op.Deed(); deed.use {
-	case protects:
-		p = permitProtection(op, state)
-	case processes:
-		p = permitProcessing(op, c, v, reason)
-	case verifies:
-		p = permitVerify(state)
-	case exports:
-		p = permitExport(c, v)
-	case rewraps:
-		p = permitRewrap(c, v, reason)
-	default:
-		return denyUse(CodeInvalid, "%q is no use of a key", clip(string(op)))
-	}
-	p.Approval = p.Allowed && op.Deed().Approval == ApprovalUse && c.Approval(ApprovalUse).Quorum > 0
 	return p
 }
 
-// PermitFor is Permit with what the key says beyond its class: a key that is never to be exported is not, whatever the class permits, and of a
-// destroyed one not even the public half is left.
-func PermitFor(op Action, c Class, k *Key, v KeyVersion, reason string) Permission {
-	if k.Destroyed() {
-		return denyUse(CodeState, "the key is %s, and nothing of it is left, not even its public half: %s is not possible; %s", v.State, op.Verb(), remedy(v.State))
+func (a attempt) ifDestroyed(Permission) Permission {
+	return denyUse(CodeState, "the key is %s, and nothing of it is left, not even its public half: %s is not possible; %s",
+		a.state, a.op.Verb(), remedy(a.state))
+}
+
+func (a attempt) ifPrivateKeyAbsent(p Permission) Permission {
+	if a.deed.Has(NeedsMaster) {
+		return denyUse(CodeUnsupported, "only the public half of the key is here: %s is for whoever has the private one", a.op.Verb())
 	}
-	if k.PublicOnly && op.Deed().Has(NeedsMaster) {
-		return denyUse(CodeUnsupported, "only the public half of the key is here: %s is for whoever has the private one", op.Verb())
+	return p
+}
+
+// byPurpose keeps issuers and ordinary keys apart.
+func (a attempt) byPurpose(Permission) Permission { return a.issues.permits(a.op) }
+
+func (a attempt) ifInvalid(p Permission) Permission {
+	switch {
+	case a.class == nil:
+		return denyUse(CodeInvalid, "the key's class is not known")
+	case ValidReason(a.reason) != nil:
+		return denyUse(CodeInvalid, "the reason has at most %d bytes of UTF-8 without control characters", MaxReason)
 	}
-	if p := k.Issues.permits(op); !p.Allowed {
+	return p
+}
+
+// ifPaused demands that the use is also allowed for a suspended version. New protection and verification go by the state alone.
+func (a attempt) ifPaused(p Permission) Permission {
+	if a.deed.use == protects || a.deed.use == verifies {
 		return p
 	}
-	p := Permit(op, c, v, reason)
-	if p.Allowed && k.onlyVerifies(op) && (v.Paused() || v.State != StateActive && v.State != StateDeactivated) {
-		state := v.State
-		if v.Paused() {
-			state = StateSuspended
-		}
-		return denyUse(CodeState, "the key version is %s, so what it signs is not accepted: check an old signature yourself, with its public half (conclave key public)", state)
+	if suspended := a.inState(StateSuspended); !suspended.Allowed {
+		return suspended
 	}
-	if p.Allowed && op == OpExport && v.State == StatePreActive && k.suspension().Index != 0 {
+	return p
+}
+
+// byState asks for approvals only where the state allows the use: otherwise no number of approvals helps.
+func (a attempt) byState(Permission) Permission {
+	p := a.inState(a.state)
+	p.Approval = p.Allowed && a.deed.Approval == ApprovalUse && a.class.Approval(ApprovalUse).Quorum > 0
+	return p
+}
+
+func (a attempt) ifPartnerKeyStopped(p Permission) Permission {
+	state := a.state
+	if a.is(paused) {
+		state = StateSuspended
+	}
+	if !a.onlyVerifies() || state == StateActive || state == StateDeactivated {
+		return p
+	}
+	return denyUse(CodeState, "the key version is %s, so what it signs is not accepted: "+
+		"check an old signature yourself, with its public half (conclave key public)", state)
+}
+
+func (a attempt) ifKeySuspended(p Permission) Permission {
+	if a.op == OpExport {
 		return denyUse(CodeState, "the key is suspended: its material is not exported; %s", remedy(StateSuspended))
 	}
-	if p.Allowed && op == OpExport && k.NeverExportable {
+	return p
+}
+
+func (a attempt) ifNeverExportable(p Permission) Permission {
+	if a.op == OpExport {
 		return denyUse(CodeState, "the key is never to be exported, which cannot be taken back")
 	}
 	return p
 }
 
-// onlyVerifies: a partner's key has no other use here, so a warning in the place of a refusal would stop nothing.
-func (k *Key) onlyVerifies(op Action) bool { return k.PublicOnly && op == OpVerify }
+// ifDuplicateCompromised still opens old data, because whoever reported the compromise may have no right to this key.
+func (a attempt) ifDuplicateCompromised(p Permission) Permission {
+	const why = "the same key is recorded as compromised under another name"
+	if a.deed.use == protects || a.deed.use == exports || a.onlyVerifies() {
+		return denyUse(CodeState, "%s, so it is not used to %s; report this one too: conclave incident %s", why, a.op.Verb(), a.name)
+	}
+	p.Warning = why + ": do not rely on what was made with it since"
+	return p
+}
+
+// ifLockedDown leaves what the class allows for a suspended key.
+func (a attempt) ifLockedDown(p Permission) Permission {
+	suspended := a.inState(StateSuspended)
+	if !suspended.Allowed || a.onlyVerifies() {
+		return denyUse(CodeState, "the key is suspended by a lockdown (%s); it ends with approval: conclave lockdown lift %s --reason WHY",
+			clip(a.lockdown.Reason), a.lockdown.Selector)
+	}
+	p.Warning = cmp.Or(p.Warning, suspended.Warning)
+	return p
+}
+
+// ifHeld allows nothing but the verification of old signatures.
+func (a attempt) ifHeld(p Permission) Permission {
+	switch {
+	case a.deed.use == verifies && !a.onlyVerifies():
+		p.Warning = "the key is held since a new epoch began: it may have been revoked in the former one"
+		return p
+	case a.is(heldByName):
+		return denyUse(CodeState, "the key is held since a new epoch began: "+
+			"something was taken away from it before, and that could not be applied again; an administrator looks what it was "+
+			"(conclave log list --action key.hold), does it, and releases the key: conclave key release %s", a.name)
+	}
+	return denyUse(CodeState, "the key is held since a new epoch began at %s: "+
+		"the cluster lost its latest entries, and the key may have been revoked in one of them; "+
+		"an administrator who knows that it was not releases it: conclave key release %s (or --class, --label)", stamp(a.heldSince), a.name)
+}
+
+// onlyVerifies reports whether this is a verification with a partner's key. Such a key has no other use here, so a warning in
+// place of a refusal would stop nothing.
+func (a *attempt) onlyVerifies() bool { return a.is(publicOnly) && a.op == OpVerify }
+
+// inState is NIST SP 800-57 Part 1 Rev. 5 §7: it decides the use as if the version were in the given state.
+func (a *attempt) inState(state KeyState) Permission {
+	switch a.deed.use {
+	case protects:
+		return permitProtection(a.op, state)
+	case processes:
+		return a.permitProcessing(state)
+	case verifies:
+		return permitVerify(state)
+	case exports:
+		return a.permitExport(state)
+	case rewraps:
+		return a.permitRewrap(state)
+	default:
+		return denyUse(CodeInvalid, "%q is no use of a key", clip(string(a.op)))
+	}
+}
 
 func allowUse() Permission { return Permission{Allowed: true} }
 
@@ -105,21 +273,22 @@ func permitProtection(op Action, state KeyState) Permission {
 }
 
 // permitProcessing: data that was protected while the key was good may be processed longer.
-func permitProcessing(op Action, c Class, v KeyVersion, reason string) Permission {
-	switch state := v.State; state {
+func (a *attempt) permitProcessing(state KeyState) Permission {
+	switch state {
 	case StateDeactivated:
-		if v.processingEnded() {
-			return permitException(op, "deactivated, and the recipient period of its class ended at "+stamp(v.Dates.ProcessingEndedAt), "", reason)
+		if !a.processingEndedAt.IsZero() {
+			why := "deactivated, and the recipient period of its class ended at " + stamp(a.processingEndedAt)
+			return permitException(a.op, why, "", a.reason)
 		}
 		return allowUse()
 	case StateActive:
 		return allowUse()
 	case StateSuspended:
-		return permitSuspended(op, c, reason)
+		return a.permitSuspended()
 	case StateCompromised:
-		return permitException(op, state.String(), warnUse(state).Warning, reason)
+		return permitException(a.op, state.String(), warnUse(state).Warning, a.reason)
 	default:
-		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, op.Verb(), remedy(state))
+		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), remedy(state))
 	}
 }
 
@@ -133,16 +302,16 @@ func permitException(op Action, why, warning, reason string) Permission {
 }
 
 // permitExport: what may be used in earnest, or could be, may leave, where class and birth permit it. What is in doubt stays where it is.
-func permitExport(c Class, v KeyVersion) Permission {
-	switch v.State {
+func (a *attempt) permitExport(state KeyState) Permission {
+	switch state {
 	case StatePreActive, StateActive, StateDeactivated:
 	default:
-		return denyUse(CodeState, "the key version is %s: its material is not exported; %s", v.State, remedy(v.State))
+		return denyUse(CodeState, "the key version is %s: its material is not exported; %s", state, remedy(state))
 	}
-	if !c.Export {
-		return denyUse(CodeState, "class %s never exports", c.Name)
+	if !a.class.Export {
+		return denyUse(CodeState, "class %s never exports", a.class.Name)
 	}
-	if !v.Exportable {
+	if !a.exportable {
 		return denyUse(CodeState, "the key version was created without --exportable and can never be exported: create another key (key create --exportable)")
 	}
 	return allowUse()
@@ -150,22 +319,23 @@ func permitExport(c Class, v KeyVersion) Permission {
 
 // permitRewrap: everything that protects still moves to the primary version. Past the recipient period, and of a compromised version, that is an exception like
 // a decryption, because who may rewrap may decrypt the result.
-func permitRewrap(c Class, v KeyVersion, reason string) Permission {
-	switch v.State {
+func (a *attempt) permitRewrap(state KeyState) Permission {
+	switch state {
 	case StateActive, StateDeactivated, StateCompromised:
-		return permitProcessing(OpRewrap, c, v, reason)
+		return a.permitProcessing(state)
 	default:
-		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", v.State, OpRewrap.Verb(), remedy(v.State))
+		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), remedy(state))
 	}
 }
 
 // permitSuspended: whether the suspicion proves true is open, so only a class that accepts the risk goes on, and says why.
-func permitSuspended(op Action, c Class, reason string) Permission {
+func (a *attempt) permitSuspended() Permission {
 	switch {
-	case !c.DecryptWhileSuspended:
-		return denyUse(CodeState, "the key version is suspended and class %s does not permit %s until it is resumed; %s", c.Name, op.Verb(), remedy(StateSuspended))
-	case strings.TrimSpace(reason) == "":
-		return denyUse(CodeState, "the key version is suspended: class %s permits %s only with a reason", c.Name, op.Verb())
+	case !a.class.DecryptWhileSuspended:
+		return denyUse(CodeState, "the key version is suspended and class %s does not permit %s until it is resumed; %s",
+			a.class.Name, a.op.Verb(), remedy(StateSuspended))
+	case strings.TrimSpace(a.reason) == "":
+		return denyUse(CodeState, "the key version is suspended: class %s permits %s only with a reason", a.class.Name, a.op.Verb())
 	default:
 		return allowUse()
 	}

@@ -142,16 +142,6 @@ func (v *KeyVersion) StolenTwin(s *State) bool {
 	return AnyCompromised(s) && v.twinOf(func(hash []byte) bool { return isStolen(s, hash) })
 }
 
-// permitTwin narrows a permission for a StolenTwin. Old data is opened as before: whoever reported the theft may have no right to this key.
-func permitTwin(p Permission, op Action, k *Key) Permission {
-	const why = "the same key is recorded as compromised under another name"
-	if use := op.Deed().use; use == protects || use == exports || k.onlyVerifies(op) {
-		return denyUse(CodeState, "%s, so it is not used to %s; report this one too: conclave incident %s", why, op.Verb(), k.Name)
-	}
-	p.Warning = why + ": do not rely on what was made with it since"
-	return p
-}
-
 // SamePrivateKey lists the other keys that still count and have the material of a compromised version of k. It looks at every key, if there is such a version.
 func (k Key) SamePrivateKey(s *State) []KeyName {
 	stolen := map[string]bool{}

@@ -152,34 +152,3 @@ func (v KeyVersion) compromised(c ChangeKey, now Time) KeyVersion {
 	}
 	return v
 }
-
-// underlying is the state that a version has, or returns to if its destruction is cancelled.
-func (v KeyVersion) underlying() KeyState {
-	if v.State == StateDestroyScheduled {
-		return v.Before
-	}
-	return v.State
-}
-
-func (v KeyVersion) stillSuspended() KeyVersion {
-	if v.underlying() == StateSuspended && v.Suspension == nil {
-		v.Suspension = &Suspension{v.ChangedIndex, v.Reason}
-	}
-	return v
-}
-
-// Paused reports whether a version is deactivated, and suspended with its key.
-func (v KeyVersion) Paused() bool { return v.State == StateDeactivated && v.Suspension != nil }
-
-// Suspended says by which order a version is suspended or paused; zero if it is neither.
-func (v KeyVersion) Suspended() Suspension {
-	if v.State == StateSuspended || v.Paused() {
-		return *v.stillSuspended().Suspension
-	}
-	return Suspension{}
-}
-
-// resumable reports whether a version is suspended or paused, or would be if its destruction were cancelled.
-func (v KeyVersion) resumable() bool {
-	return v.stillSuspended().Suspension != nil && v.underlying() < StateCompromised
-}
