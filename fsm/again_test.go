@@ -301,3 +301,22 @@ func TestAnExportIsNotForgotten(t *testing.T) {
 		t.Errorf("of a version that is lost: %+v", taken)
 	}
 }
+
+// A command that takes nothing away from the backup must neither hold a key nor write an event.
+func TestAReplayThatRestrictsNothingLeavesNoTrace(t *testing.T) {
+	s := afterBackup(t).restored
+	s.must(fsm.CreateClass{Class: daily(100, aDay)})
+	for _, c := range []fsm.Command{
+		fsm.SealCluster{}, fsm.DrainNode{Node: "n2"}, fsm.LapseUse{}, fsm.RemoveNode{Node: "n2"},
+		fsm.SetKeyClass{Name: "lost", Class: "mine"}, fsm.SetBudget{Name: "lost"}, fsm.ExecuteDue{},
+		fsm.CreateClass{Class: daily(100, aDay)}, fsm.UpdateClass{Class: fsm.Class{Name: "lost"}},
+		fsm.DenyForeign{Authority: "corp", Undo: true}, fsm.OpenSession{Provider: "lost"}, fsm.RequireApproval{},
+		webTemplate("dns:shop.example.com"), fsm.DeleteTemplate{Key: "lost", Name: "web"}, fsm.KeepTime{},
+	} {
+		s.index++
+		taken, events := s.m.TakeAgain(s.index, fsm.Entry{Command: c, Actor: "spiffe://demo/administrator/alice", Time: s.clock}, s.clock)
+		if taken != (fsm.Taken{}) || len(events) != 0 {
+			t.Errorf("%T: %+v, with %d events", c, taken, len(events))
+		}
+	}
+}

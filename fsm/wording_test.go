@@ -56,9 +56,9 @@ func TestTheWordingOfRefusalsStaysOutOfTheState(t *testing.T) {
 	allowed := []string{
 		"Error",   // of a refusal
 		"refused", // makes a Result, which is stored only if it is no refusal
-		// It quotes refusals in the event that holds a key. That happens once, on the node that restores a backup, and is never replayed:
-		// the new epoch starts from a snapshot.
-		"restrictAgain",
+		// These quote refusals in the event that holds a key. That happens once, on the node that restores a backup, and no other node
+		// applies it again: the new epoch starts from a snapshot.
+		"repeat", "replayTransition",
 	}
 	files, err := filepath.Glob("*.go")
 	if err != nil {
