@@ -197,7 +197,7 @@ func (m Material) check(x *execution, algorithm, class string, public bool) erro
 	}
 	switch {
 	case !c.allows(algorithm):
-		return invalid("class %s does not allow %s; it allows %s", c.Name, clip(algorithm), strings.Join(c.Algorithms, ", "))
+		return c.errAlgorithm(algorithm)
 	case public:
 		return nil
 	case m.Exportable && !c.Export:

@@ -41,7 +41,7 @@ func (c SetBudget) apply(x *execution) error {
 		return err
 	}
 	if class, _ := x.state.Classes().Get(k.Class); class.DecryptWithoutQuorum != 0 && !c.Limit.None() {
-		return refuse(CodeConflict, "class %s lets nodes decrypt without a quorum, and a usage limit needs one: give the key another class first (conclave key set-class)", class.Name)
+		return class.errWithoutQuorum()
 	}
 	old := x.state.Ledger().Limit(&k)
 	u := x.state.Ledger().current(&k).withLimit(x, &k, c.Limit)
@@ -102,7 +102,7 @@ func (k *Key) checkOwnBudget(x *execution, own UseLimit) error {
 	if c == nil || own.within(c.Budget) {
 		return nil
 	}
-	return refuse(CodeConflict, "a usage limit of %s is more than class %s allows its keys (%s): give the key another class (conclave key set-class)", own, c.Name, c.Budget)
+	return c.errBudget(own)
 }
 
 // voidUses ends what nodes have in reserve of the limit of a key that moves to another class. The move is a restriction.
