@@ -19,6 +19,8 @@ const (
 	nullTag = "!!null"
 	// maxMapping bounds the members of a mapping, because the decoder compares each with all others.
 	maxMapping = 256
+	// maxList bounds the items of a list, because an empty item of three bytes may become a large struct.
+	maxList = 500_000
 	// maxProblems keeps the error for a wrong file short.
 	maxProblems = 20
 )
@@ -92,6 +94,8 @@ func (c *checker) check(n *yaml.Node, t reflect.Type, field string) {
 	switch kind := t.Kind(); {
 	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxMapping && c.Warn == nil:
 		c.refuse(n, fmt.Sprintf(": a mapping has at most %d members", maxMapping))
+	case n.Kind == yaml.SequenceNode && len(n.Content) > maxList:
+		c.refuse(n, fmt.Sprintf(": a list has at most %d items; split the file", maxList))
 	case kind == reflect.Interface:
 	case n.ShortTag() == nullTag:
 		if n.Value == "" || c.Nullable == nil || !c.Nullable(field) {

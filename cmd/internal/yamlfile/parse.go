@@ -4,10 +4,12 @@ package yamlfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
@@ -17,6 +19,12 @@ import (
 
 // maxValues bounds memory: each name and value takes about 200 bytes, however short it is. 100,000 keys have about 3 million.
 const maxValues = 4_000_000
+
+// maxExpanded bounds the text of a file in which every alias is written out.
+const maxExpanded = 64 << 20
+
+// longTagPrefix finds a %TAG directive whose prefix, which is copied into every value that uses it, is longer than any real one.
+var longTagPrefix = regexp.MustCompile(`%TAG[ \t]+\S+[ \t]+\S{128}`)
 
 // ErrDocuments is returned for a file with several YAML documents.
 var ErrDocuments = errors.New("the file has more than one document")
@@ -34,6 +42,9 @@ func Parse(file []byte) (*yaml.Node, error) {
 	if countValues(text) > maxValues {
 		return nil, errValues
 	}
+	if longTagPrefix.Match(text) {
+		return nil, errors.New("the prefix of a %TAG directive is too long")
+	}
 	var doc yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	if err := documents.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
@@ -44,19 +55,40 @@ func Parse(file []byte) (*yaml.Node, error) {
 	}
 	for _, top := range doc.Content {
 		if top.ShortTag() != nullTag {
-			return top, nil
+			return top, new(expansion).add(top)
 		}
 	}
 	return nil, nil
 }
 
-// countValues estimates from the punctuation how many nodes the YAML parser would allocate.
+// expansion measures a tree as if its aliases were written out. It stops at the limits, so its work is bounded too.
+type expansion struct{ values, bytes, depth int }
+
+func (e *expansion) add(n *yaml.Node) error {
+	const maxDepth = 20_000 // above the parser's own limit, so only an alias inside its own anchor reaches it
+	n = cmp.Or(n.Alias, n)
+	e.values, e.bytes, e.depth = e.values+1, e.bytes+len(n.Value), e.depth+1
+	if e.values > maxValues || e.bytes > maxExpanded || e.depth > maxDepth {
+		return fmt.Errorf("line %d: the file is too large with its aliases written out; split it", n.Line)
+	}
+	for _, child := range n.Content {
+		if err := e.add(child); err != nil {
+			return err
+		}
+	}
+	e.depth--
+	return nil
+}
+
+// countValues estimates from the punctuation how many nodes, comments, tags and anchors the YAML parser would allocate.
 func countValues(text []byte) (n int) {
 	for i, c := range text {
 		switch {
 		case c == ',' || c == ':' || c == '?':
 			n += 2
-		case c == '[' || c == '{' || c == '-' && i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] >= utf8.RuneSelf):
+		case c == '#' || c == '!' || c == '&' || c == '[' || c == '{':
+			n++
+		case c == '-' && i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] >= utf8.RuneSelf):
 			n++
 		}
 	}
