@@ -107,8 +107,9 @@ func isPadding(b []byte) bool {
 var kinds = map[string]string{
 	"1.2.840.113549.1.1.1": "an RSA key", "1.2.840.113549.1.1.10": "an RSA key restricted to PSS (id-RSASSA-PSS)", "1.2.840.10040.4.1": "a DSA key",
 	oidP256.String(): "a key on P-256", oidP384.String(): "a key on P-384", oidP521.String(): "a key on P-521", oidSecp256k1.String(): "a key on secp256k1",
-	"1.3.132.0.33": "a key on P-224",
-	"1.3.101.110":  "an X25519 key", "1.3.101.111": "an X448 key", "1.3.101.112": "an Ed25519 key", "1.3.101.113": "an Ed448 key",
+	"1.3.132.0.33": "a key on P-224", "1.3.36.3.3.2.8.1.1.7": "a key on brainpoolP256r1",
+	"1.3.36.3.3.2.8.1.1.11": "a key on brainpoolP384r1", "1.3.36.3.3.2.8.1.1.13": "a key on brainpoolP512r1",
+	"1.3.101.110": "an X25519 key", "1.3.101.111": "an X448 key", "1.3.101.112": "an Ed25519 key", "1.3.101.113": "an Ed448 key",
 	"2.16.840.1.101.3.4.3.17": "an ML-DSA-44 key", "2.16.840.1.101.3.4.3.18": "an ML-DSA-65 key", "2.16.840.1.101.3.4.3.19": "an ML-DSA-87 key",
 	"2.16.840.1.101.3.4.4.1": "an ML-KEM-512 key", "2.16.840.1.101.3.4.4.2": "an ML-KEM-768 key", "2.16.840.1.101.3.4.4.3": "an ML-KEM-1024 key",
 }
@@ -128,5 +129,5 @@ func kindOf(der []byte) string {
 	if kind, known := kinds[id.String()]; known {
 		return kind
 	}
-	return "a key of the algorithm or curve " + id.String()
+	return "a key of an unsupported algorithm or curve (openssl pkey -in FILE -text_pub -noout names it)"
 }

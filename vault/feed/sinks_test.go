@@ -27,7 +27,7 @@ func hook(t *testing.T, serve http.HandlerFunc) *webhook.Sink {
 	server, dir := httptest.NewTLSServer(serve), t.TempDir()
 	s := &webhook.Sink{URLFile: filepath.Join(dir, "url"), TokenFile: filepath.Join(dir, "token"), CA: filepath.Join(dir, "ca"), Body: webhook.OCSF}
 	must(t, os.WriteFile(s.URLFile, []byte(server.URL+"/secret-path\n"), 0o600))
-	must(t, os.WriteFile(s.TokenFile, []byte("secret-token\n"), 0o600))
+	must(t, os.WriteFile(s.TokenFile, []byte("\ufeffsecret-token\r\n"), 0o600))
 	must(t, os.WriteFile(s.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	t.Cleanup(func() { s.Close(); server.Close() })
 	return s

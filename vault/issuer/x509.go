@@ -149,7 +149,7 @@ func readCSR(text string) (*x509.CertificateRequest, error) {
 	}
 	r, err := x509.ParseCertificateRequest(blocks[0].Bytes)
 	if err != nil {
-		return nil, invalid("the request for a certificate cannot be read: %w", err)
+		return nil, invalid("the request for a certificate cannot be read: %w", textfile.DERError(err))
 	}
 	if err := strong(r.PublicKey); err != nil {
 		return nil, err

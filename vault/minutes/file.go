@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // MaxFile bounds a file of minutes: a thousand rosters of sixteen custodians and three nodes fit.
@@ -97,7 +98,7 @@ type Verified struct {
 // Verify checks a file by itself: it has the one form that Write gives, a node of the newest roster has signed it, and what it says that custodians signed, they
 // did. ErrMinutes.
 func Verify(text []byte) (v Verified, err error) {
-	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
+	text = textfile.Text(text)
 	var f file
 	if len(text) > MaxFile || json.Unmarshal(text, &f) != nil || f.Minutes.Layout != layout {
 		if err := release.Check(ErrMinutes, "the minutes have layout", f.Minutes.Layout, layout); err != nil {

@@ -196,7 +196,7 @@ func ParseRequest(der []byte) (*x509.CertificateRequest, error) {
 	}
 	r, err := x509.ParseCertificateRequest(der)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrRequest, err)
+		return nil, fmt.Errorf("%w: %w", ErrRequest, textfile.DERError(err))
 	}
 	if err := r.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("%w: its signature: %w", ErrRequest, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // exportFormat opens an export. A new form gets a new number; the old ones stay readable.
@@ -385,7 +386,7 @@ type lines struct {
 }
 
 func newLines(r io.Reader) *lines {
-	return &lines{r: bufio.NewReaderSize(r, 64<<10), event: fsm.DecodeEvent}
+	return &lines{r: bufio.NewReaderSize(textfile.NewReader(r), 64<<10), event: fsm.DecodeEvent}
 }
 
 // peek returns the next line without consuming it.

@@ -2,6 +2,7 @@ package textfile
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
@@ -10,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -23,7 +23,7 @@ func CleanPEM(file []byte) []byte {
 		for _, c := range all {
 			blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
 		}
-	} else if label := privateLabel(file); label != "" {
+	} else if _, label := parsePrivate(file); label != "" {
 		return pem.EncodeToMemory(&pem.Block{Type: label, Bytes: file})
 	}
 	if len(blocks) == 0 {
@@ -38,19 +38,42 @@ func CleanPEM(file []byte) []byte {
 	return text
 }
 
-// privateLabel returns the PEM label of a private key in DER, or "" for other data.
-func privateLabel(der []byte) string {
-	if _, err := x509.ParsePKCS8PrivateKey(der); err == nil {
-		return "PRIVATE KEY"
+// parsePrivate returns a private key in DER with its PEM label, or nil and "" for other data.
+func parsePrivate(der []byte) (key crypto.PrivateKey, label string) {
+	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
+		return key, "PRIVATE KEY"
 	}
-	if _, err := x509.ParseECPrivateKey(der); err == nil {
-		return "EC PRIVATE KEY"
+	if key, err := x509.ParseECPrivateKey(der); err == nil {
+		return key, "EC PRIVATE KEY"
 	}
-	if _, err := x509.ParsePKCS1PrivateKey(der); err == nil {
-		return "RSA PRIVATE KEY"
+	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
+		return key, "RSA PRIVATE KEY"
 	}
-	return ""
+	return nil, ""
 }
+
+// PrivateKey returns the first signing key in a file: PKCS #8, SEC 1 or PKCS #1, in PEM or DER.
+func PrivateKey(file []byte) (crypto.Signer, error) {
+	text := CleanPEM(file)
+	defer clear(text)
+	blocks, err := PEM(text)
+	if err != nil {
+		return nil, fmt.Errorf("the private key: %w", err)
+	}
+	defer wipe(blocks)
+	for _, block := range blocks {
+		key, _ := parsePrivate(block.Bytes)
+		if signer, ok := key.(crypto.Signer); ok {
+			return signer, nil
+		}
+	}
+	if Format(text) == privateFormat {
+		return nil, errors.New("the private key is damaged, or of another kind than RSA, Ed25519 and ECDSA on a named NIST curve")
+	}
+	return nil, Missing("usable private key", text, "; RSA, ECDSA and Ed25519 keys are read, in PEM or DER")
+}
+
+const privateFormat = "a private key"
 
 // formats are matched in order against the start of a file in hexadecimal (der), or against its text.
 var formats = []struct {
@@ -61,13 +84,17 @@ var formats = []struct {
 	{true, regexp.MustCompile(`^30(80|82....|83......)02010330`), "a PKCS #12 bundle; convert it with: openssl pkcs12 -in FILE -noenc"},
 	{true, regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`), "PKCS #7; convert it with: openssl pkcs7 -inform der -in FILE -print_certs"},
 	{true, regexp.MustCompile(`^30.{6,12}06092a864886f70d01050d`), "an encrypted private key; decrypt it with: openssl pkey -inform der -in FILE"},
-	{true, regexp.MustCompile(`^(feedfeed|cececece)`), "a Java keystore; convert it with keytool -importkeystore, then openssl pkcs12"},
+	{true, regexp.MustCompile(`^(feedfeed|cececece)0000000[12]`), "a Java keystore; convert it with: keytool -importkeystore"},
 	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key; decrypt it with: openssl pkey -in FILE"},
 	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key; convert a copy with: ssh-keygen -p -m PKCS8 -f COPY"},
 	{false, regexp.MustCompile(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
-	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA|BEGIN SSH2 PUBLIC`), "an OpenSSH public key"},
+	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA`), "an OpenSSH public key"},
+	{false, regexp.MustCompile(`BEGIN SSH2 PUBLIC`), "an SSH public key in the format of RFC 4716; convert it with: ssh-keygen -i -f FILE"},
+	{false, regexp.MustCompile(`BEGIN PKCS7`), "PKCS #7; convert it with: openssl pkcs7 -in FILE -print_certs"},
+	{false, regexp.MustCompile(`BEGIN PGP `), "OpenPGP data"},
+	{false, regexp.MustCompile(`BEGIN X509 CRL`), "a certificate revocation list"},
 	{false, regexp.MustCompile(`"kty"\s*:`), "a JSON Web Key; convert it to PEM, for example with: step crypto key format"},
-	{false, regexp.MustCompile(`BEGIN (RSA |EC )?PRIVATE KEY`), "a private key"},
+	{false, regexp.MustCompile(`BEGIN (RSA |EC )?PRIVATE KEY`), privateFormat},
 	{false, regexp.MustCompile(`BEGIN (RSA )?PUBLIC KEY`), "a public key"},
 	{false, regexp.MustCompile(`BEGIN (NEW )?CERTIFICATE REQUEST`), "a certificate request"},
 	{false, regexp.MustCompile(`BEGIN CERTIFICATE-`), "a certificate"},
@@ -83,13 +110,30 @@ func Format(file []byte) string {
 			return f.name
 		}
 	}
+	if _, err := x509.ParseCertificate(file); err == nil {
+		return "a certificate"
+	}
+	if _, err := x509.ParsePKIXPublicKey(file); err == nil {
+		return "a public key"
+	}
+	if isRequest(file) {
+		return "a certificate request"
+	}
 	return ""
 }
 
-// missing is the error for a file that lacks what is needed.
-func missing(what string, file []byte, otherwise string) error {
+// bareBase64 matches DER in base64, as web forms show it.
+var bareBase64 = regexp.MustCompile(`^\s*M[A-Za-z0-9+/\s]{56,}=*\s*$`)
+
+// Missing is the error for a file that lacks what is needed. It names the file's format, or ends with otherwise if that is unknown.
+func Missing(what string, file []byte, otherwise string) error {
 	if format := Format(file); format != "" {
 		return fmt.Errorf("there is no %s: the file holds %s", what, format)
+	}
+	text := Unmarked(file)
+	defer clear(text)
+	if bareBase64.Match(text) {
+		otherwise = ": the file holds base64 without BEGIN and END lines; convert it with: openssl base64 -d -in FILE"
 	}
 	return errors.New("there is no " + what + otherwise)
 }
@@ -103,7 +147,7 @@ func Pool(file []byte) (*x509.CertPool, error) {
 	if _, err := Certificates(file); err != nil {
 		return nil, err
 	}
-	return nil, missing("PEM certificate", file, "")
+	return nil, Missing("PEM certificate", file, "")
 }
 
 // KeyPair is tls.X509KeyPair for files as users save them, PEM or DER. Its errors name the format of a wrong file.
@@ -118,13 +162,8 @@ func KeyPair(certFile, keyFile []byte) (tls.Certificate, error) {
 	if _, err := Certificates(cert); err != nil {
 		return pair, err
 	}
-	blocks, damage := PEM(key)
-	defer wipe(blocks)
-	switch {
-	case damage != nil:
-		return pair, fmt.Errorf("the private key: %w", damage)
-	case !slices.ContainsFunc(blocks, func(b *pem.Block) bool { return privateLabel(b.Bytes) != "" }):
-		return pair, missing("usable private key", key, "; RSA, ECDSA and Ed25519 keys are read, in PEM or DER")
+	if _, err := PrivateKey(key); err != nil {
+		return pair, err
 	}
 	return pair, err
 }

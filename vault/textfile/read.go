@@ -3,6 +3,7 @@ package textfile
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,9 @@ import (
 
 // MaxPEM is the size limit of a credential or a bundle of certificates. The bundle of all public authorities is about 250 KiB.
 const MaxPEM = 4 << 20
+
+// ErrTooLarge is returned for a file above its size limit.
+var ErrTooLarge = errors.New("too large")
 
 // Read returns the bytes of a file or pipe. It refuses more than limit bytes without reading the rest.
 func Read(path string, limit int) ([]byte, error) {
@@ -23,7 +27,7 @@ func Read(path string, limit int) ([]byte, error) {
 		file.Grow(int(min(info.Size(), int64(limit))) + 1 + bytes.MinRead)
 	}
 	if _, err = file.ReadFrom(io.LimitReader(f, int64(limit)+1)); err == nil && file.Len() > limit {
-		err = fmt.Errorf("%s is too large: at most %d bytes are read", path, limit)
+		err = fmt.Errorf("%s is %w: at most %d bytes are read", path, ErrTooLarge, limit)
 	}
 	if err != nil {
 		clear(file.Bytes())

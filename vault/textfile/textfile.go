@@ -144,7 +144,7 @@ func Certificates(file []byte) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, missing("PEM certificate", file, "; convert DER with: openssl x509 -inform der")
+		return nil, Missing("PEM certificate", file, "; convert DER with: openssl x509 -inform der")
 	}
 	return all, nil
 }

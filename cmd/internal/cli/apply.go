@@ -3,9 +3,9 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -76,9 +76,9 @@ func (a *applier) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	usual := debug.SetGCPercent(10) // the tree is some 25 times the file, and by default the heap would grow to twice that
+	restore := collectEarly()
 	m, err := parseManifest(text)
-	debug.SetGCPercent(usual)
+	restore()
 	if err != nil {
 		return badArgument(a.path+": "+err.Error(), "conclave help bulk")
 	}
@@ -210,9 +210,15 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		want.Limit.Exact = true
 	}
 	s.compare(have)
-	switch {
+	switch misfit := want.fits(a.classes[name]); {
 	case len(s.Changes) == 0:
 		return awaitForce(ctx, a.client, reply.GetKey())
+	case fsm.KeyName(s.Name).Own():
+		return kind.New(kind.Denied, "keys below "+fsm.OwnKeys+" are the cluster's own: remove it from the file", nil)
+	case errors.Is(misfit, fsm.ErrInvalid):
+		return badArgument(misfit.Error(), "")
+	case misfit != nil:
+		return conflict(misfit.Error())
 	case s.have == nil || !differs(have.Class, want.Class):
 		return nil
 	}

@@ -1,30 +1,23 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -260,103 +253,6 @@ func (j job) relabel(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 	req := &vaultpb.UpdateKeyRequest{Name: k.GetName()}
 	req.SetLabels, req.RemoveLabels = labelChanges(labelMap(k.GetLabels()), want)
 	return req
-}
-
-// journal is an open results file: a job, then one result a line. A key's last line counts.
-type journal struct {
-	job
-	before map[string]keyResult // of earlier runs
-	file   *os.File
-
-	mu     sync.Mutex
-	broken error // a write failed and may have left half a line, so nothing may follow
-}
-
-// maxJournal has room for a job on a million keys, which is what a cluster holds.
-const maxJournal = 1 << 30
-
-var errJournal = errors.New("the results cannot be written")
-
-func createJournal(path string, todo job) (*journal, error) {
-	if err := wholefile.CreateBy(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(todo) }); err != nil {
-		return nil, badArgument(err.Error()+"; nothing was done", "--results FILE in another folder")
-	}
-	return openJournal(path)
-}
-
-func openJournal(path string) (_ *journal, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
-	if err != nil {
-		return nil, badArgument(err.Error(), "")
-	}
-	defer func() {
-		if err != nil {
-			_ = f.Close() // nothing was written
-		}
-	}()
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, fmt.Errorf("another process works on %s (%w); wait until it ends", path, err)
-	}
-	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() || info.Size() > maxJournal {
-		return nil, badArgument(path+" cannot hold results: they need a regular file of at most 1 GiB", "")
-	}
-	head := make([]byte, min(info.Size(), 64))
-	if _, err := f.ReadAt(head, 0); err != nil {
-		return nil, err
-	}
-	if bytes.HasPrefix(head, []byte("\xff\xfe")) || bytes.HasPrefix(head, []byte("\xfe\xff")) { // results are appended in UTF-8
-		return nil, badArgument(path+" is in UTF-16, so results cannot be added to it", "iconv -f UTF-16 -t UTF-8")
-	}
-	if !bytes.HasPrefix(bytes.TrimSpace(textfile.Unmarked(head)), []byte("{")) {
-		return nil, badArgument(path+" is no results file of conclave bulk: it does not begin with a JSON object", "")
-	}
-	text := make([]byte, info.Size())
-	if _, err := io.ReadFull(f, text); err != nil {
-		return nil, err
-	}
-	text = text[:bytes.LastIndexByte(text, '\n')+1] // a crash may have left half a line
-	j, err := parseJournal(bytes.TrimPrefix(text, []byte("\ufeff")))
-	if err != nil {
-		return nil, badArgument(fmt.Sprintf("%s is no results file of conclave bulk: %v", path, err), "")
-	}
-	j.file = f
-	return j, f.Truncate(int64(len(text)))
-}
-
-func parseJournal(text []byte) (*journal, error) {
-	j, lines := &journal{before: map[string]keyResult{}}, json.NewDecoder(bytes.NewReader(text))
-	lines.DisallowUnknownFields()
-	if err := lines.Decode(&j.job); err != nil {
-		return nil, err
-	}
-	for {
-		var o keyResult
-		if err := lines.Decode(&o); errors.Is(err, io.EOF) {
-			return j, j.validate()
-		} else if err != nil {
-			return nil, err
-		}
-		o.RequestID = cmp.Or(o.RequestID, j.before[o.Name].RequestID)
-		j.before[o.Name] = o
-	}
-}
-
-// note appends a line. Only a request id must be durable: whatever else a crash loses, the next run reads from the keys.
-func (j *journal) note(o keyResult) error {
-	j.mu.Lock()
-	if j.broken == nil {
-		j.broken = json.NewEncoder(j.file).Encode(o)
-	}
-	err := j.broken
-	j.mu.Unlock()
-	if err == nil && o.RequestID != "" {
-		err = j.file.Sync()
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", errJournal, err)
-	}
-	return nil
 }
 
 func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {

@@ -45,7 +45,7 @@ func FuzzManifestsAndResultsNeverPanic(f *testing.F) {
 	}
 	f.Add([]byte(`{"action":"rotate","keys":[{"name":"a"}]}` + "\n" + `{"name":"a","result":"done"}`))
 	f.Fuzz(func(_ *testing.T, text []byte) {
-		_, _ = parseJournal(text)
+		_, _ = parseJournal(bytes.NewReader(text))
 		if m, err := parseManifest(text); err == nil {
 			for _, want := range m.Keys {
 				(&step{want: want}).compare(specOf(nil))

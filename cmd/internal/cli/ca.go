@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -40,19 +39,35 @@ func readText(e *Env, path, instead string) ([]byte, error) {
 	if _, err := textfile.PEM(file); err != nil {
 		return nil, badArgument(path+": "+err.Error(), "")
 	}
-	if _, err := x509.ParseCertificate(file); err == nil {
-		return certificatePEM(file), nil
+	if all, _ := x509.ParseCertificates(file); len(all) > 0 {
+		return textfile.CleanPEM(file), nil
 	}
 	return textfile.Unmarked(file), nil
+}
+
+// readChain is readText for a file that must hold certificates, of X.509 or OpenSSH.
+func readChain(e *Env, path, instead string) ([]byte, error) {
+	text, err := readText(e, path, instead)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := textfile.Certificates(text); err != nil && !sshKey.Match(text) {
+		return nil, badArgument(path+": "+err.Error(), instead)
+	}
+	return text, nil
 }
 
 // readRequest reads a request for a certificate, and returns it in PEM. Windows and Java write DER.
 func readRequest(e *Env, path string) (string, error) {
 	text, err := readText(e, path, "give one request")
-	if !bytes.Contains(text, []byte("-----BEGIN")) {
-		text = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: text})
+	if err != nil {
+		return "", err
 	}
-	return string(text), err
+	der, err := textfile.Request(text)
+	if err != nil {
+		return "", badArgument(path+": "+err.Error(), "openssl req -new")
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), nil
 }
 
 func caCommand(e *Env) *cobra.Command {
@@ -301,7 +316,7 @@ var (
 func caInstall(e *Env) *cobra.Command {
 	var file string
 	c := ofIssuer(e, "install NAME", "Give an authority the certificate that was signed elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		chain, err := readText(e, file, "give certificates only")
+		chain, err := readChain(e, file, "give certificates only")
 		if err != nil {
 			return err
 		}
@@ -321,7 +336,7 @@ func caSignAuthority(e *Env) *cobra.Command {
 	var subject func() error
 	c := ofIssuer(e, "sign-authority NAME", "Sign the certificate of an authority that is kept elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		text, err := readRequest(e, csr)
-		if err = cmp.Or(err, subject(), canWrite(out)); err != nil {
+		if err = cmp.Or(err, subject(), canWrite(e, out)); err != nil {
 			return err
 		}
 		req.RequestId, req.Name, req.Csr = e.flags.requestID, args[0], text

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -80,12 +79,12 @@ func warnOfIssue(e *Env, r *vaultpb.IssuedReply) {
 }
 
 // canWrite is asked before something is issued that could not be kept.
-func canWrite(out string) error {
+func canWrite(e *Env, out string) error {
 	if out == standardStream {
 		return nil
 	}
-	if holdsSecret(out) {
-		return badArgument(out+" holds a secret, and is not overwritten", "another --out")
+	if err := e.mayReplace(out); err != nil {
+		return err
 	}
 	return notWritten(out, wholefile.Writable(out))
 }
@@ -95,7 +94,7 @@ func writePublic(e *Env, path string, data []byte) error {
 	if path == standardStream {
 		return e.writeOutput(path, data)
 	}
-	if err := canWrite(path); err != nil {
+	if err := canWrite(e, path); err != nil {
 		return err
 	}
 	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Publish(path, data) }))
@@ -135,7 +134,7 @@ func caSign(e *Env) *cobra.Command {
 				return err
 			}
 		}
-		if err := canWrite(out); err != nil {
+		if err := canWrite(e, out); err != nil {
 			return err
 		}
 		completeOrder(e, req, args[0])
@@ -278,14 +277,14 @@ func (h *holding) keep(ctx context.Context, e *Env, c *client.Client) error {
 // tend gets a certificate if one is needed, and says when the next one is.
 func (h *holding) tend(ctx context.Context, e *Env, c *client.Client) (_ object, due time.Time, err error) {
 	file, unread := h.prefix+".crt", h.prefix+".reload"
-	had, err := h.present(ctx, c)
+	had, err := h.present(ctx, e, c)
 	if err != nil {
 		return nil, due, err
 	}
 	renewed := had == nil || !time.Now().Before(dueOf(had))
 	if renewed {
 		if h.order.Csr, err = h.request(ctx); err == nil {
-			err = canWrite(file)
+			err = canWrite(e, file)
 		}
 		if err != nil {
 			return nil, due, err
@@ -319,7 +318,7 @@ func dueOf(r *vaultpb.IssuedReply) time.Time {
 }
 
 // present is what the cluster knows of the certificate in the file; nil if there is none, or it is not the one that is asked for.
-func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.IssuedReply, error) {
+func (h *holding) present(ctx context.Context, e *Env, c *client.Client) (*vaultpb.IssuedReply, error) {
 	file := h.prefix + ".crt"
 	text, err := textfile.Read(file, textfile.MaxPEM)
 	switch {
@@ -340,13 +339,16 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	}
 	// The cluster forgets a revocation some days after the certificate's end. Without this note cron would then have a stolen key certified again.
 	serial, note := leaf.SerialNumber.Text(16), h.prefix+".revoked"
-	if noted, err := os.ReadFile(note); err == nil {
+	if noted, err := textfile.Read(note, textfile.MaxPEM); err == nil {
 		if strings.TrimSpace(string(noted)) == serial {
 			return nil, errRevoked
 		}
 		_ = os.Remove(note) // it is about a former certificate, and does no harm if it stays
 	}
 	had, err := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: h.order.GetName(), Serial: serial})
+	if err == nil { // the issuer made it, so renewing it is this command's job, even if the command authenticates with it
+		e.credentials = slices.DeleteFunc(e.credentials, func(used string) bool { return oneFile(e, used, file) })
+	}
 	switch {
 	case kind.Of(err) == kind.NotFound && time.Now().Before(leaf.NotAfter) && !h.sharesAName(leaf):
 		return nil, badArgument(file+" holds another issuer's certificate for other names, and is not overwritten", "another --out, or remove the file")
@@ -404,15 +406,9 @@ func (h *holding) sharesAName(c *x509.Certificate) bool {
 func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
 	text, err := textfile.Read(h.prefix+".key", textfile.MaxPEM)
 	defer clear(text)
-	block, _ := textfile.One(text)
-	if block == nil {
-		return errors.Is(err, fs.ErrNotExist)
-	}
-	defer clear(block.Bytes)
-	key, _ := x509.ParsePKCS8PrivateKey(block.Bytes)
-	signer, ok := key.(crypto.Signer)
-	if !ok {
-		return false // request says what is wrong with it, when it is needed
+	signer, unread := textfile.PrivateKey(text)
+	if unread != nil {
+		return errors.Is(err, fs.ErrNotExist) // request says what is wrong with it, when it is needed
 	}
 	public, ok := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return !ok || !public.Equal(leaf.PublicKey)
@@ -429,12 +425,9 @@ func (h *holding) request(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	block, _ := textfile.One(text)
-	block = cmp.Or(block, &pem.Block{})
-	defer clear(block.Bytes)
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	key, err := textfile.PrivateKey(text)
 	if err != nil {
-		return "", badArgument(file+" holds no private key in PKCS #8", "convert it with openssl pkey, or have a request signed: conclave ca sign")
+		return "", badArgument(file+": "+err.Error(), "convert it with openssl pkey, or have a request signed: conclave ca sign")
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), err

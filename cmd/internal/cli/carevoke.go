@@ -67,7 +67,7 @@ func caRevoke(e *Env) *cobra.Command {
 		}
 		if req.RequestId, req.Name = e.flags.requestID, args[0]; file == "" {
 			req.Serial = args[1]
-		} else if text, err := readText(e, file, "give one certificate"); err != nil {
+		} else if text, err := readChain(e, file, "give one certificate"); err != nil {
 			return err
 		} else {
 			req.Certificate = string(text)

@@ -31,13 +31,17 @@ func caSSH(e *Env) *cobra.Command {
 			return err
 		}
 		if text = textfile.Unmarked(text); !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
-			return badArgument(file+" holds no public key of OpenSSH", "the file whose name ends in .pub")
+			problem := file + " holds no public key of OpenSSH"
+			if format := textfile.Format(text); format != "" {
+				problem += ", but " + format
+			}
+			return badArgument(problem, "the file whose name ends in .pub   (of a PEM public key: ssh-keygen -i -m PKCS8 -f FILE)")
 		}
 		if out == "" && file != standardStream {
 			out = strings.TrimSuffix(file, ".pub") + "-cert.pub"
 		}
 		out = cmp.Or(out, standardStream)
-		if err := canWrite(out); err != nil {
+		if err := canWrite(e, out); err != nil {
 			return err
 		}
 		req.RequestId, req.Name, req.PublicKey = e.flags.requestID, args[0], string(text)
@@ -136,7 +140,7 @@ func (t sshTrust) refresh(ctx context.Context, c *client.Client) (changed []stri
 			body = bytes.ReplaceAll(body, []byte("@cert-authority * "), []byte("@cert-authority "+t.hosts+" "))
 		}
 		path := filepath.Join(t.dir, name)
-		if had, err := os.ReadFile(path); err == nil && bytes.Equal(had, body) {
+		if had, err := textfile.Read(path, len(body)); err == nil && bytes.Equal(had, body) {
 			continue
 		}
 		if err = os.MkdirAll(t.dir, 0o755); err == nil {
@@ -154,7 +158,7 @@ func caToken(e *Env) *cobra.Command {
 	req := &vaultpb.IssueJWTRequest{}
 	var out string
 	c := ofIssuer(e, "token NAME", "Get a signed token (JWT) for another service", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := canWrite(out); err != nil {
+		if err := canWrite(e, out); err != nil {
 			return err
 		}
 		req.Name = args[0]

@@ -238,10 +238,7 @@ func (e *Env) compared(ctx context.Context, spki []byte, path, given string) err
 
 // wrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
 func wrapTo(spki, material []byte) ([]byte, error) {
-	key, err := x509.ParsePKIXPublicKey(spki)
-	if err != nil {
-		return nil, noImportKey(err)
-	}
+	key, _ := x509.ParsePKIXPublicKey(spki) // nil for an unknown algorithm, which the error would name by its OID
 	switch key := key.(type) {
 	case *rsa.PublicKey:
 		return keywrap.WrapRSA(key, material)

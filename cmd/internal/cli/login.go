@@ -83,7 +83,8 @@ func (f loginFlags) login(ctx context.Context, e *Env, provider string) error {
 	if file == "" {
 		return badArgument("neither HOME nor XDG_STATE_HOME is set, so there is no place for the session", "--file FILE")
 	}
-	if old, err := os.ReadFile(file); err == nil && len(old) > 0 && !warrant.LooksLikeToken(string(old)) {
+	old, err := textfile.Read(file, maxPEM)
+	if errors.Is(err, textfile.ErrTooLarge) || len(old) > 0 && !warrant.LooksLikeToken(string(textfile.Unmarked(old))) {
 		return badArgument(file+" holds something else than a session, and is not overwritten", "another --file")
 	}
 	c, err := client.New(cfg)

@@ -298,7 +298,7 @@ func earlier(e *Env, path string) (string, error) {
 	if err == nil && len(data) == 0 { // as after --from FILE >FILE
 		return "", badArgument(path+" is empty, so there is no checkpoint to compare the log with", "an older copy of it")
 	}
-	return strings.ReplaceAll(string(textfile.Unmarked(data)), "\r\n", "\n"), err
+	return string(textfile.Text(data)), err
 }
 
 // checkpoint asks for a signed checkpoint, verifies it, and that it continues the earlier one in from ("": none).

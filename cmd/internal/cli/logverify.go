@@ -45,7 +45,7 @@ func logVerify(e *Env) *cobra.Command {
 	var kept keptLog
 	c := &cobra.Command{
 		Use: "verify [FILE]", Args: cobra.MaximumNArgs(1),
-		Short: "Recompute the tree from the records on every node's disk, or offline from an exported FILE; exit code 1 if one byte differs",
+		Short: "Recompute the tree from the records on every node's disk, or offline from an exported FILE; exit code 1 if one character differs",
 		Long: `Without FILE: read the records on every node's disk, recompute the tree, and compare it with every node's state.
 
 With FILE, what conclave log export or conclave log prove wrote ("-": stdin): verify it without a cluster. Believed is only the

@@ -172,14 +172,24 @@ func (s keySpec) validate() error {
 	case s.Limit != nil && s.Limit.Operations == 0 && s.Limit.Bytes == 0:
 		return errors.New("a limit needs operations or bytes; conclave key limit --none ends one")
 	}
+	return cmp.Or(s.useLimit().Validate(), fsm.ValidKeySettings(s.command()))
+}
+
+// useLimit is zero if the file sets no limit.
+func (s keySpec) useLimit() (limit fsm.UseLimit) {
 	if l := s.Limit; l != nil {
-		limit := fsm.UseLimit{Per: time.Duration(l.Per), Exact: l.Exact}
-		limit.Operations, limit.Bytes = l.Operations, l.Bytes
-		if err := limit.Validate(); err != nil {
-			return err
-		}
+		limit.Operations, limit.Bytes, limit.Per, limit.Exact = l.Operations, l.Bytes, time.Duration(l.Per), l.Exact
 	}
-	return fsm.ValidKeySettings(s.command())
+	return limit
+}
+
+// fits runs the cluster's checks of a key against its class.
+func (s keySpec) fits(c *vaultpb.Class) error {
+	b := c.GetBudget()
+	return fsm.ValidKeyInClass(fsm.Class{
+		Name: c.GetName(), Algorithms: c.GetAlgorithms(), DecryptWithoutQuorum: c.GetDecryptWithoutQuorum().AsDuration(),
+		Budget: fsm.Budget{Operations: b.GetOperations(), Bytes: b.GetBytes(), Period: b.GetPeriod().AsDuration()},
+	}, s.Algorithm, s.useLimit())
 }
 
 // command is the key as the cluster would be asked to create it, so that the plan runs the cluster's own checks.

@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -356,7 +357,7 @@ func certificatePEM(der []byte) []byte {
 // keepCA writes the certificate of the cluster's authority, also over that of a former one. What else is there is left alone: it may be what other programs trust.
 func keepCA(path string, text []byte) error {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // its folder may be read-only, or shared with other programs
-		if there, _ := os.ReadFile(path); bytes.Contains(there, text) { // also among others
+		if there, _ := textfile.Read(path, textfile.MaxPEM); bytes.Contains(textfile.Text(there), text) { // also among others
 			return nil
 		}
 	}
@@ -364,7 +365,7 @@ func keepCA(path string, text []byte) error {
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	there, err := os.ReadFile(path)
+	there, err := textfile.Read(path, textfile.MaxPEM)
 	if err != nil || bytes.Equal(there, text) {
 		return err
 	}

@@ -40,6 +40,8 @@ func readMaterial(e *Env, path string) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case block == nil && textfile.Format(file) != "":
+		return nil, badArgument("no key can be imported: the file holds "+textfile.Format(file), "")
 	case block == nil:
 		if rest, _ := asn1.Unmarshal(file, new(asn1.RawValue)); privateDER(file) && len(bytes.TrimSpace(rest)) > 0 {
 			return nil, badArgument("the file has more than one private key, or something else after it", "a file with the one that is meant")
@@ -83,6 +85,9 @@ func pkcs8Of(block *pem.Block) ([]byte, error) {
 	}
 	if block.Type == "OPENSSH PRIVATE KEY" {
 		return pkcs8OfSSH(block)
+	}
+	if bytes.Contains(block.Bytes, primeField) {
+		return nil, badArgument(explicitCurve, "openssl ec -in FILE -param_enc named_curve, piped into this command")
 	}
 	der := asPKCS8(block.Bytes)
 	if !isPKCS8(der) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"crypto/elliptic"
 	"crypto/x509"
 	"encoding/asn1"
@@ -56,8 +57,13 @@ func publicKeyOf(file []byte) ([]byte, error) {
 		text := textfile.Unmarked(file)
 		key, _, _, _, err := ssh.ParseAuthorizedKey(text)
 		switch {
-		case err != nil:
+		case err != nil && isPublicKeyInfo(file):
 			return subjectPublicKey(file)
+		case err != nil:
+			if key, err := x509.ParsePKCS1PublicKey(file); err == nil {
+				return x509.MarshalPKIXPublicKey(key)
+			}
+			return nil, textfile.Missing("public key", file, ": it is neither PEM, nor DER, nor a line of OpenSSH")
 		case len(keyLine.FindAll(text, 2)) > 1: // the library takes the first line that it can read
 			return nil, errSeveralKeys
 		}
@@ -82,9 +88,15 @@ func publicKeyOf(file []byte) ([]byte, error) {
 			return subjectPublicKey(cert.RawSubjectPublicKeyInfo)
 		}
 	default:
-		return nil, fmt.Errorf("the file has a PEM block %q, and no public key", block.Type)
+		return nil, fmt.Errorf("the file has a PEM block %.40q, and no public key", block.Type)
 	}
 	return nil, fmt.Errorf("the PEM block %q cannot be read", block.Type)
+}
+
+// isPublicKeyInfo reports whether data begins like a SubjectPublicKeyInfo: an algorithm, then a bit string.
+func isPublicKeyInfo(der cryptobyte.String) bool {
+	var outer cryptobyte.String
+	return der.ReadASN1(&outer, casn1.SEQUENCE) && outer.SkipASN1(casn1.SEQUENCE) && outer.PeekASN1Tag(casn1.BIT_STRING)
 }
 
 func publicKeyOfSSH(key ssh.PublicKey) ([]byte, error) {
@@ -93,6 +105,11 @@ func publicKeyOfSSH(key ssh.PublicKey) ([]byte, error) {
 	}
 	return nil, fmt.Errorf("OpenSSH keys of the kind %s are of no use here", key.Type())
 }
+
+// primeField is the DER of the identifier with which the parameters of a curve begin (SEC 1 §C.2).
+var primeField = []byte("\x06\x07\x2a\x86\x48\xce\x3d\x01\x01")
+
+const explicitCurve = "the key gives its curve by parameters instead of a name"
 
 // curve is one on which tools write keys in more than one way.
 type curve struct {
@@ -140,6 +157,9 @@ func subjectPublicKey(der []byte) ([]byte, error) {
 	if !input.ReadASN1(&outer, casn1.SEQUENCE) || !input.Empty() || !outer.ReadASN1(&algorithm, casn1.SEQUENCE) || !algorithm.ReadASN1ObjectIdentifier(&id) ||
 		!outer.ReadASN1(&point, casn1.BIT_STRING) {
 		return nil, errors.New("it is neither PEM, nor DER, nor a line of OpenSSH")
+	}
+	if id.Equal(idECPublicKey) && bytes.Contains(algorithm, primeField) {
+		return nil, errors.New(explicitCurve + "; convert it with: openssl ec -pubin -in FILE -param_enc named_curve")
 	}
 	if !algorithm.ReadASN1ObjectIdentifier(&curve) || len(point) < 2 || point[1] == 4 {
 		return der, nil

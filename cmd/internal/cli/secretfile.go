@@ -21,7 +21,7 @@ var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
 
 // secretMarks stand in the first 64 bytes of files with secrets.
 var secretMarks = []string{
-	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", soft.Magic,
+	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", "CONCLAVE-LOG-KEY-", soft.Magic,
 	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
 	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
 }
@@ -36,11 +36,23 @@ func (e *Env) credentialFiles(cmd *cobra.Command) []string {
 		e.setting(e.flags.key, "CONCLAVE_KEY"), e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE"),
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") {
+		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") || f.Name == "jwt-file" {
 			files = append(files, f.Value.String())
 		}
 	})
 	return files
+}
+
+// mayReplace refuses an output file that holds a secret, or that is one of the command's own credentials.
+func (e *Env) mayReplace(path string) error {
+	if holdsSecret(path) {
+		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten",
+			"another --out, or remove the file")
+	}
+	if slices.ContainsFunc(e.credentials, func(used string) bool { return oneFile(e, used, path) }) {
+		return badArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
+	}
+	return nil
 }
 
 // holdsSecret reports whether a file looks like one that nobody can make again. A raw secret, or a PIN, cannot be told from other bytes.

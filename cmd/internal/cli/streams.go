@@ -10,7 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
+	"runtime/debug"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
@@ -54,6 +54,12 @@ func (e *Env) readInput(path string, limit int, instead string) ([]byte, error) 
 	return data, nil
 }
 
+// collectEarly keeps the heap close to the live data while a large file is parsed. By default it would grow to twice that.
+func collectEarly() (restore func()) {
+	usual := debug.SetGCPercent(20)
+	return func() { debug.SetGCPercent(usual) }
+}
+
 // awaitInterrupt gives a signal the time to end ctx, after the end of an input. Ctrl-C also ends the program that fills the pipe, and that end may be seen
 // first: half an input would pass for the whole. It waits no longer than the input took, so that "echo | conclave" stays fast.
 func awaitInterrupt(ctx context.Context, began time.Time) {
@@ -78,11 +84,8 @@ func (e *Env) stream(path string, write func(io.Writer) error) error {
 	if path == standardStream {
 		return write(e.deps.Stdout)
 	}
-	if holdsSecret(path) {
-		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten", "another --out, or remove the file")
-	}
-	if slices.ContainsFunc(e.credentials, func(used string) bool { return oneFile(e, used, path) }) {
-		return badArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
+	if err := e.mayReplace(path); err != nil {
+		return err
 	}
 	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
 }

@@ -73,27 +73,30 @@ func tokenCreate(e *Env) *cobra.Command {
 	return c
 }
 
-// clientKeyHash is the SHA-256 of the public key in a PEM file.
+// clientKeyHash is the SHA-256 of the public key in a file.
 func clientKeyHash(path string) ([]byte, error) {
-	text, err := textfile.ReadPEM(path)
+	file, err := textfile.Read(path, textfile.MaxPEM)
 	if err != nil {
 		return nil, badArgument("--bind-to: "+err.Error(), "")
 	}
+	defer clear(file)
+	text := textfile.CleanPEM(file)
+	defer clear(text)
 	var key []byte
-	if block, err := textfile.One(text); err == nil && block.Type == "PUBLIC KEY" {
-		key = block.Bytes
-	} else if all, err := textfile.Certificates(text); err == nil {
+	if all, err := textfile.Certificates(text); err == nil { // a private key may stand beside them
 		if err := textfile.OneWithChain(all); err != nil {
 			return nil, badArgument(path+": "+err.Error(), "")
 		}
 		key = all[0].RawSubjectPublicKeyInfo
+	} else if key, err = publicKeyOf(file); err != nil {
+		return nil, badArgument(path+" holds neither a PEM certificate nor a PEM public key, or more than one: "+err.Error(), "")
 	}
 	public, err := x509.ParsePKIXPublicKey(key)
 	if err == nil {
 		key, err = x509.MarshalPKIXPublicKey(public) // as nodes do: see pki.Fingerprint
 	}
 	if err != nil {
-		return nil, badArgument(path+" holds neither a PEM certificate nor a PEM public key, or more than one", "")
+		return nil, badArgument(path+" holds a public key that TLS clients cannot use here; RSA, NIST curves and Ed25519 are read", "")
 	}
 	sum := sha256.Sum256(key)
 	return sum[:], nil

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -115,15 +116,13 @@ func vacant(out string) error {
 	return nil
 }
 
-const maxCABytes = 1 << 20
-
 func authority(env *cli.Env) (roots pki.Trusted, err error) {
 	const try = "export CONCLAVE_CACERT=FILE   (or --cacert)"
 	_, path, _, _ := env.Credentials()
 	if path == "" {
 		return nil, badArgument("no CA certificate of the cluster is given", try)
 	}
-	text, err := readFile(path, maxCABytes)
+	text, err := textfile.ReadPEM(path)
 	if err == nil {
 		roots, err = pki.ParseTrusted(text)
 	}
@@ -222,7 +221,7 @@ func verifyCommand(env *cli.Env) *cobra.Command {
 	var log string
 	c := &cobra.Command{
 		Use: "verify FILE", Args: cobra.ExactArgs(1),
-		Short: "Verify a compliance report without a cluster; exit code 1 if one byte differs",
+		Short: "Verify a compliance report without a cluster; exit code 1 if one character differs",
 		Long: `FILE is the HTML or the JSON that conclave report compliance wrote. Only the cluster's CA certificate (CONCLAVE_CACERT) is believed.
 
 It proves that the checkpoint is the cluster's, who signed the report, and that no byte was changed since. The evidence, the verdicts and the time remain the maker's word.`,
@@ -245,7 +244,7 @@ It proves that the checkpoint is the cluster's, who signed the report, and that 
 				defer f.Close()
 				export = f
 			}
-			v, err := verify(text, roots, export)
+			v, err := verify(textfile.Text(text), roots, export)
 			if err != nil {
 				return fmt.Errorf("%s does not verify, so do not rely on it: %w", args[0], err)
 			}

@@ -66,7 +66,7 @@ func verify(text []byte, roots pki.Trusted, export io.Reader) (verified, error) 
 		Proven: []string{
 			fmt.Sprintf("The checkpoint of %d events was signed by %s, for which the CA vouches.", head.Size, signers[0]),
 			fmt.Sprintf("That log records certificate %s for %s at leaf %d, issued by %s and valid until %s.", event.SubjectID, event.who, event.Leaf, line(event.Actor.Name()), day(event.ends)),
-			"The key of that certificate signed the report, and no byte of the file was changed since.",
+			"The key of that certificate signed the report, and the text of the file was not changed since.",
 		},
 		NotProven: []string{
 			"The evidence, the verdicts and the list of nodes are the maker's word: the cluster signs its log, not its answers.",

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -42,15 +41,16 @@ type Candidate struct {
 
 // ReadCandidate reads what "conclave pki request" wrote.
 func ReadCandidate(text []byte) (Candidate, error) {
-	block, err := textfile.One(text)
-	if err != nil || block.Type != "CERTIFICATE REQUEST" {
-		return Candidate{}, errors.New("it is no certificate request, or more than one; the new administrator makes one with: conclave pki request")
+	der, err := textfile.Request(text)
+	if err != nil {
+		return Candidate{}, fmt.Errorf("it is no certificate request (%w); the new administrator makes one with: conclave pki request", err)
 	}
-	r, err := pki.ParseRequest(block.Bytes)
+	r, err := pki.ParseRequest(der)
 	if err != nil {
 		return Candidate{}, err
 	}
-	return Candidate{Name: r.Subject.CommonName, CSR: block.Bytes, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo)}, fsm.ValidPersonName(r.Subject.CommonName)
+	name := r.Subject.CommonName
+	return Candidate{Name: name, CSR: der, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo)}, fsm.ValidPersonName(name)
 }
 
 // Appoint signs a new administrator as each of the holders: the first opens the ceremony if none is open. An open one is signed only if it
@@ -368,7 +368,7 @@ func (f *appointFlags) deliver(ctx context.Context, c *vaultpb.Ceremony, who Can
 	out := f.out
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
 	if err := terminal.Write(ctx, out, func() error { return wholefile.Create(out, text, 0o644) }); errors.Is(err, fs.ErrExist) {
-		if there, err := os.ReadFile(out); err == nil && string(there) == string(text) { // another custodian's run
+		if there, err := textfile.Read(out, len(text)); err == nil && string(there) == string(text) { // another custodian's run
 			view.Certificate = &out
 			return view, nil
 		}

@@ -3,8 +3,6 @@ package custody
 import (
 	"bytes"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/minutes"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -98,12 +97,7 @@ func readMinutes(path string) (minutes.Verified, error) {
 	if name, page := strings.CutSuffix(path, ".html"); page {
 		return minutes.Verified{}, badUsage("%s is the page to print; the signed file is %s.json", path, name)
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return minutes.Verified{}, badUsage("%v", err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, minutes.MaxFile+1))
+	text, err := textfile.Read(path, minutes.MaxFile)
 	if err != nil {
 		return minutes.Verified{}, badUsage("%v", err)
 	}

@@ -3,10 +3,10 @@ package datadir
 import (
 	"encoding/pem"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // The other names in a data directory. Those that every release must find are in datadir.go.
@@ -73,7 +73,7 @@ func Locks(dir string) []string {
 
 // ReadCertificates reads a PEM file.
 func ReadCertificates(path string) ([][]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path, textfile.MaxPEM)
 	if err != nil {
 		return nil, err
 	}

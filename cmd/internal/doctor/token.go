@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -252,7 +253,7 @@ func (c *checkup) joinToken() Result {
 	if err != nil {
 		return fail(name, err.Error(), fmt.Sprintf("%s%s --out FILE, and bring it to %s (mode 0600)", advice, c.cfg.Node, path))
 	}
-	t, err := members.ParseJoinToken(string(text))
+	t, err := members.ParseJoinToken(string(textfile.Unmarked(text)))
 	clear(t.Secret)
 	switch {
 	case err != nil:

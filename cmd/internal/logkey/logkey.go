@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -78,10 +79,12 @@ func (s *Secret) Save(path string) error {
 
 // Load reads what Save wrote.
 func Load(path string) (*Secret, error) {
-	text, err := wholefile.ReadPrivate(path, 1<<10)
+	file, err := wholefile.ReadPrivate(path, 1<<10)
 	if err != nil {
 		return nil, fmt.Errorf("the log key: %w", err)
 	}
+	text := textfile.Unmarked(file)
+	defer clear(file)
 	defer clear(text)
 	head := text[:min(len(text), len(prefix))] // a string cannot be wiped, so it gets no byte of the key
 	if err := release.CheckMagic(nil, path+" has format", string(head), strings.TrimSpace(prefix)); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -51,7 +52,7 @@ func (s *shown) wait(ctx context.Context) {
 // openShown reads what the node showed last. One that has no certificate yet shows its key, and clients do not take it.
 func openShown(dataDir, clusterID, id string, key hsm.Token) (*shown, error) {
 	s := &shown{path: filepath.Join(dataDir, datadir.CertificateFile), taken: make(chan struct{})}
-	text, err := os.ReadFile(s.path)
+	text, err := textfile.Read(s.path, textfile.MaxPEM)
 	if err == nil {
 		_, err = store.WithoutSum(text)
 	}
@@ -126,7 +127,7 @@ func textOf(chain [][]byte) (text []byte) {
 
 // keep writes a file unless it has that content.
 func keep(path string, text []byte) error {
-	if there, err := os.ReadFile(path); err == nil && bytes.Equal(there, text) {
+	if there, err := textfile.Read(path, textfile.MaxPEM); err == nil && bytes.Equal(there, text) {
 		return nil
 	}
 	return wholefile.Replace(path, text)
@@ -211,7 +212,7 @@ func (n *node) openPassing() *passing {
 }
 
 func readPassing(path string) (p members.PassingAuthority, err error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path, textfile.MaxPEM)
 	if err != nil {
 		return p, err
 	}

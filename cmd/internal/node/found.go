@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -165,7 +166,7 @@ func beforeGenesis(dataDir string, t hsm.Token) error {
 // recordReissued has the cluster record what Reissue made, and forgets the file when it has decided.
 func (n *node) recordReissued(ctx context.Context) error {
 	path := filepath.Join(n.cfg.DataDir, datadir.ReissuedFile)
-	der, err := os.ReadFile(path)
+	der, err := textfile.Read(path, textfile.MaxPEM)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

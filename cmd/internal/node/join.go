@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -46,7 +47,7 @@ func (n *node) joinWith(ctx context.Context) (members.Membership, error) {
 	if err != nil {
 		return members.Membership{}, fmt.Errorf("join.token_file: %w", err)
 	}
-	t, err := members.ParseJoinToken(string(text))
+	t, err := members.ParseJoinToken(string(textfile.Unmarked(text)))
 	if err != nil {
 		return members.Membership{}, fmt.Errorf("join.token_file: %w", err)
 	}

@@ -141,7 +141,7 @@ func parseStrengths(text []byte) (*Strengths, error) {
 	d := json.NewDecoder(bytes.NewReader(textfile.Unmarked(text)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(t); err != nil {
-		return nil, err
+		return nil, textfile.JSONError(err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return nil, errors.New("something follows the table")

@@ -41,6 +41,7 @@ func TestAFaultyTableIsRefused(t *testing.T) {
 		{`"2035-12-31"`, `"2029-12-31"`, "before it is deprecated"},
 		{`"aes-128-gcm"`, `"aes-256-gcm"`, "twice"},
 		{`"bits": 128`, `"bits": 0`, "needs"},
+		{`"bits": 128`, `"bits": "128"`, "bits must be a whole number"},
 		{`"id": "fips203"`, `"id": "other"`, "names a source"},
 		{`"NIST"`, `""`, "needs a"},
 		{"]\n}", "]}{}", "follows"},

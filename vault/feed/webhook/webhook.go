@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/vault/feed"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -112,7 +113,7 @@ func (s *Sink) target() (*url.URL, error) {
 		if err != nil {
 			return nil, fmt.Errorf("url_file: %w", err)
 		}
-		text, from = strings.TrimSpace(string(b)), s.URLFile
+		text, from = strings.TrimSpace(string(textfile.Unmarked(b))), s.URLFile
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil {
@@ -131,7 +132,7 @@ func (s *Sink) header() (http.Header, error) {
 	if err != nil {
 		return nil, fmt.Errorf("token_file: %w", err)
 	}
-	token := strings.TrimSpace(string(b))
+	token := strings.TrimSpace(string(textfile.Unmarked(b)))
 	if token == "" || strings.ContainsFunc(token, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return nil, fmt.Errorf("%s has no token; write it there as one line of printable ASCII", s.TokenFile)
 	}
