@@ -27,9 +27,11 @@ func (gs Graces) covered() map[string]bool {
 			}
 		}
 	}
+	people := gs.named()
 	named := func(m Member) bool {
 		_, former := gs.state.former.Get(whoPrefix + string(m.Who))
-		return former || all[whoPrefix+string(m.Who)]
+		return former || all[whoPrefix+string(m.Who)] ||
+			slices.ContainsFunc(people, func(who Who) bool { return gs.state.cluster.reaches(m.Who, who) })
 	}
 	for _, group := range gs.state.groups.Values() {
 		if slices.ContainsFunc(group.Members, named) {
@@ -143,8 +145,8 @@ func (w *graceWatch) hasKey(k *Key) bool {
 }
 
 // former lists the names of the former subjects of one kind.
-func (w *graceWatch) former(prefix string) (names []string) {
-	w.before.former.Ascend(prefix, func(subject string, _ *formerSubject) bool {
+func (gs Graces) former(prefix string) (names []string) {
+	gs.state.former.Ascend(prefix, func(subject string, _ *formerSubject) bool {
 		name, is := strings.CutPrefix(subject, prefix)
 		if is {
 			names = append(names, name)
@@ -165,7 +167,8 @@ func (w *graceWatch) anyKey(prefix string, match func(*Key) bool) (found bool) {
 
 // anyFormerKey looks at destroyed keys, too.
 func (w *graceWatch) anyFormerKey(match func(*Key) bool) bool {
-	return slices.ContainsFunc(w.former(keySubject("")), func(name string) bool { return match(w.before.KeyRecord(KeyName(name))) })
+	names := GracesOf(w.before).former(keySubject(""))
+	return slices.ContainsFunc(names, func(name string) bool { return match(w.before.KeyRecord(KeyName(name))) })
 }
 
 // hasClass: a key that has left a covered class goes by the rules of its new one.
@@ -176,7 +179,9 @@ func (w *graceWatch) hasClass(name string) bool {
 func (w *graceWatch) cluster(s *State) bool {
 	was, is := &w.before.cluster, &s.cluster
 	return was.SealedAt != is.SealedAt || was.Epoch != is.Epoch || was.Hold != is.Hold ||
-		slices.ContainsFunc(is.Lockdowns, func(l Lockdown) bool { return l.Index == s.applied && w.anyKey("", l.Chooses) })
+		slices.ContainsFunc(is.Lockdowns, func(l Lockdown) bool {
+			return l.Index == s.applied && w.anyKey("", func(k *Key) bool { return is.locks(l.Selector, k) })
+		})
 }
 
 func (w *graceWatch) classes(s *State) bool {
@@ -184,12 +189,12 @@ func (w *graceWatch) classes(s *State) bool {
 }
 
 // named are the covered identities.
-func (w *graceWatch) named() []Who {
+func (gs Graces) named() []Who {
 	var all []Who
-	for _, c := range w.before.classes.Values() {
+	for _, c := range gs.state.classes.Values() {
 		all = append(all, c.DecryptWithoutQuorumFor...)
 	}
-	for _, name := range w.former(whoPrefix) {
+	for _, name := range gs.former(whoPrefix) {
 		all = append(all, Who(name))
 	}
 	return slices.DeleteFunc(all, Who.IsGroup)
@@ -197,7 +202,7 @@ func (w *graceWatch) named() []Who {
 
 // identities compares all by which they are known: certificates and tokens, second factors, groups, and foreign authorities.
 func (w *graceWatch) identities(s *State) bool {
-	named := w.named()
+	named := GracesOf(w.before).named()
 	is := func(a Actor) bool { return slices.Contains(named, WhoOf(a)) }
 	moved := func(g *Group) bool {
 		return slices.ContainsFunc(named, func(who Who) bool { return w.before.Access().in(g.Name, who) != s.Access().in(g.Name, who) })
@@ -215,17 +220,17 @@ func (w *graceWatch) logins(s *State, k *Key) bool {
 	if len(pairs) == 0 {
 		return false
 	}
-	named := w.named()
+	named := GracesOf(w.before).named()
 	return slices.ContainsFunc(named, func(who Who) bool { return who.Authority() != "" }) ||
 		slices.ContainsFunc(s.certificates.Values(), func(c *Certificate) bool {
 			return c.restsOn(func(key Fingerprint) bool { return pairs[key] }) && slices.Contains(named, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
 		})
 }
 
-// in reads the table, as commands must.
+// in reads the table, as commands must. It counts every member through whom a deny of the group reaches who.
 func (a Access) in(group string, who Who) bool {
 	g := a.Group(group)
-	return g != nil && slices.ContainsFunc(g.Members, func(m Member) bool { return m.Who == who })
+	return g != nil && slices.ContainsFunc(g.Members, func(m Member) bool { return a.state.cluster.reaches(m.Who, who) })
 }
 
 // deniesSerial: nobody here knows whose certificate has a serial number, so it may be a covered identity's.
@@ -241,17 +246,17 @@ func (w *graceWatch) vouching(s *State, who Who) bool {
 	}
 	return was.Since != is.Since || slices.ContainsFunc(append(s.Foreign().siblings(is), is), func(a *ForeignAuthority) bool {
 		return a.Since == s.applied || slices.ContainsFunc(a.Denied, func(d Denial) bool {
-			return d.Index == s.applied && (d.Serial != "" || Who(a.Name+"/"+d.Identity) == who)
+			return d.Index == s.applied && (d.Serial != "" || s.cluster.reaches(Who(a.Name+"/"+d.Identity), who))
 		})
 	})
 }
 
 // grants compares those about decryptions of covered keys by covered identities. Only an authority knows who is in its groups, so all of these count.
 func (w *graceWatch) grants(s *State) bool {
-	named := w.named()
+	named := GracesOf(w.before).named()
 	return differs(w.before.grants, s.grants, func(g *Grant) bool {
 		his := func(who Who) bool {
-			return g.Who.IsGroup() && who.Authority() != "" && who.Authority() == g.Who.Authority()
+			return g.Who.IsGroup() && who.Authority() != "" && who.Authority() == g.Who.Authority() || g.Deny && s.cluster.reaches(g.Who, who)
 		}
 		if !g.Names(OpDecrypt.Deed()) || !w.has(whoPrefix+string(g.Who)) && !slices.ContainsFunc(named, his) {
 			return false

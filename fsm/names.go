@@ -50,12 +50,17 @@ func ShortName(text string) Who {
 	return Who(strings.TrimPrefix(trimName(strings.TrimPrefix(text, "/")), "user/"))
 }
 
-// HolderName is the name that certificates of a role have for any spelling of their holder.
-func HolderName(role Role, text string) string {
+// HolderName is the name that certificates of a role have for any spelling of their holder. Other text is only trimmed, and so is
+// a SPIFFE ID that is not of the given cluster: it names somebody else.
+func HolderName(cluster string, role Role, text string) string {
+	text = trimName(text)
+	if of := Actor(text).Cluster(); of != "" && of != cluster {
+		return text
+	}
 	if who := ShortName(text); who.role() == role {
 		return who.Actor("").Name()
 	}
-	return trimName(text)
+	return text
 }
 
 // Alike reports whether a restriction of w reaches other. Names from a provider or an external CA match in any case,
@@ -72,12 +77,18 @@ func (k *Key) NamesAlike(who Who) bool {
 // matchesAlike reports whether Apply uses the wider matching.
 func (c *Cluster) matchesAlike() bool { return c.FeatureLevel >= 2 }
 
+// reaches reports whether a restriction of one name applies to another, by the rule of the cluster's feature level.
+func (c *Cluster) reaches(restricted, who Who) bool {
+	return restricted == who || c.matchesAlike() && restricted.Alike(who)
+}
+
 // sameForeign compares two names of one authority for a restriction, by the rule of the cluster's feature level.
 func (c *Cluster) sameForeign(a, b string) bool {
 	return a == b || c.matchesAlike() && strings.EqualFold(a, b)
 }
 
-// Spellings lists the spellings under which people who have logged in are known by a name, whatever its case.
+// Spellings lists the spellings of a name, whatever its case, that belong to people who have logged in or who may decrypt under an
+// offline lease. At feature level 1, a restriction waits for such a lease only if it has the same spelling.
 func (f Foreign) Spellings(w Who) (all []Who) {
 	if w.Authority() == "" || w.IsGroup() {
 		return nil
@@ -87,6 +98,7 @@ func (f Foreign) Spellings(w Who) (all []Who) {
 			all = append(all, slices.DeleteFunc([]Who{own, Who(w.Authority() + "/" + known.Called)}, func(o Who) bool { return !w.Alike(o) })...)
 		}
 	}
+	all = append(all, slices.DeleteFunc(GracesOf(f.state).named(), func(o Who) bool { return !w.Alike(o) })...)
 	slices.Sort(all)
 	return slices.Compact(all)
 }

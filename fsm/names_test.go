@@ -1,6 +1,8 @@
 package fsm_test
 
 import (
+	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -82,5 +84,78 @@ func TestALockdownMatchesStoredSpellingsFromLevel2(t *testing.T) {
 		if missed = s.m.State().MissedBy(start.Selector); len(missed) > 0 {
 			t.Errorf("level %d: still missed: %v", level, missed)
 		}
+	}
+}
+
+func TestHolderName(t *testing.T) {
+	for text, want := range map[string]string{
+		" bob\n": "bob", "user/bob": "bob", "spiffe://c/user/bob": "bob",
+		"spiffe://other/user/bob": "spiffe://other/user/bob", "auditor/bob": "auditor/bob",
+	} {
+		if got := fsm.HolderName("c", fsm.RoleUser, text); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestNormalise(t *testing.T) {
+	s := levelStages(t)[2]
+	s.login(s.opening("1", "Kim", "a"))
+	own, other := "spiffe://"+clusterID+"/", "spiffe://other/user/bob"
+	users := func(names string) fsm.Label { return fsm.Label{Name: fsm.UsersLabel, Value: names} }
+	owner := func(name string) fsm.Command { return fsm.UpdateKey{Owner: new(fsm.Actor(name))} }
+	class := func(names ...fsm.Who) fsm.Class { return fsm.Class{DecryptWithoutQuorumFor: names} }
+	for _, row := range [][2]fsm.Command{
+		{owner("bob"), owner(own + "user/bob")},
+		{owner("@ops"), owner(own + "user/@ops")},
+		{owner("team/pay"), owner(own + "team/pay")},
+		{owner(other), owner(other)},
+		{fsm.UpdateKey{SetLabels: []fsm.Label{users("user/bob,bob," + other)}}, fsm.UpdateKey{SetLabels: []fsm.Label{users("bob," + other)}}},
+		{fsm.CreateClass{Class: class("user/bob", fsm.Who(other))}, fsm.CreateClass{Class: class("bob", fsm.Who(other))}},
+		{fsm.UpdateClass{Class: class(fsm.Who(own + "user/bob"))}, fsm.UpdateClass{Class: class("bob")}},
+		{fsm.LiftLockdown{Selector: fsm.Selector{Label: users("user/bob")}}, fsm.LiftLockdown{Selector: fsm.Selector{Label: users("bob")}}},
+		{fsm.ReleaseKeys{Label: users("user/bob")}, fsm.ReleaseKeys{Label: users("bob")}},
+		{fsm.RevokeCertificates{Role: fsm.RoleUser, Name: own + "user/bob"}, fsm.RevokeCertificates{Role: fsm.RoleUser, Name: "bob"}},
+		{fsm.ResetFactor{Who: "foreign/sso/KIM"}, fsm.ResetFactor{Who: "sso/Kim"}},
+		{fsm.KeepTime{}, fsm.KeepTime{}},
+	} {
+		if got := s.m.State().Normalise(row[0]); !reflect.DeepEqual(got, row[1]) {
+			t.Errorf("got %+v, want %+v", got, row[1])
+		}
+	}
+}
+
+func TestARestrictionInAnotherCaseWaitsForAnOfflineLease(t *testing.T) {
+	for _, row := range []string{
+		"deny corp identity=API", "grant corp/API key.decrypt k8s deny",
+		"join out corp/API; grant @out key.decrypt k8s deny", "join out eve; grant @out key.decrypt k8s deny; join out corp/API",
+	} {
+		t.Run(row, func(t *testing.T) {
+			d, index := graced(t), uint64(0)
+			if d.m.State().FeatureLevel() < 2 {
+				d.order("raise 2")
+			}
+			for line := range strings.SplitSeq(row, ";") {
+				index = d.order(line)
+			}
+			if d.m.State().Barriers().Done(index) {
+				t.Error("done, although n3 may still decrypt for corp/api")
+			}
+			denies := 0
+			d.m.State().Access().DeniesAlike("corp/api", func(found map[fsm.Scope][]*fsm.Grant) { denies += len(found) })
+			if denies != strings.Count(row, "grant ") {
+				t.Errorf("%d denies reach corp/api", denies)
+			}
+		})
+	}
+	d := graced(t)
+	if got := d.m.State().Foreign().Respelled("corp/API"); got != "corp/api" {
+		t.Errorf("a restriction is proposed for %s, which level 1 does not wait for", got)
+	}
+	d.order("update k8s/etcd label=users:corp/api")
+	d.order("raise 2")
+	d.must(fsm.StartLockdown{Selector: fsm.Selector{Label: fsm.Label{Name: fsm.UsersLabel, Value: "corp/API"}}, Reason: "left"})
+	if len(fsm.GracesOf(d.m.State()).Holding(d.index)) == 0 {
+		t.Error("a lockdown in another case waits for no offline lease")
 	}
 }

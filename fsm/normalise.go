@@ -14,6 +14,12 @@ func (s *State) Normalise(command Command) Command {
 			c.Owner = new(s.normalOwner(string(*c.Owner)))
 		}
 		return c
+	case CreateClass:
+		c.Class = s.NormalClass(c.Class)
+		return c
+	case UpdateClass:
+		c.Class = s.NormalClass(c.Class)
+		return c
 	case StartLockdown:
 		c.Selector = s.normalSelector(c.Selector)
 		return c
@@ -24,7 +30,7 @@ func (s *State) Normalise(command Command) Command {
 		c.Label = s.NormalLabels([]Label{c.Label})[0]
 		return c
 	case RevokeCertificates:
-		c.Name = HolderName(c.Role, string(s.shortName(c.Name)))
+		c.Name = HolderName(s.cluster.ID, c.Role, string(s.shortName(c.Name)))
 		return c
 	case ResetFactor:
 		if c.Who = s.shortName(string(c.Who)); s.Access().Identity(c.Who.Actor(s.cluster.ID)) == nil {
@@ -40,6 +46,15 @@ func (s *State) shortName(text string) Who {
 		return who
 	}
 	return Who(trimName(text))
+}
+
+// NormalClass returns a class with the names of those who may decrypt without a quorum in their short form.
+func (s *State) NormalClass(c Class) Class {
+	c.DecryptWithoutQuorumFor = slices.Clone(c.DecryptWithoutQuorumFor)
+	for i, who := range c.DecryptWithoutQuorumFor {
+		c.DecryptWithoutQuorumFor[i] = s.shortName(string(who))
+	}
+	return c
 }
 
 // NormalLabels returns labels with the names in the label users in their short form. The case stays, because the label gives rights.

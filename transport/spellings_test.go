@@ -8,11 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 // namelessRestrictions take no name of a person, a group or an owner that chooses whom they stop.
@@ -91,8 +95,8 @@ func namingRestrictions() []restriction {
 func TestEveryRestrictingActionIsTriedWithSpellings(t *testing.T) {
 	for d := range fsm.Deeds() {
 		tried := slices.ContainsFunc(namingRestrictions(), func(r restriction) bool { return r.action == d.Action })
-		stopsNoUse := d.Action == "factor.reset" // by itself: it waits for an approval
-		if d.Has(fsm.Restricts) && !tried && !stopsNoUse && !slices.Contains(namelessRestrictions, string(d.Action)) {
+		tried = tried || d.Action == "factor.reset" // in TestAFactorResetFindsThePersonInEverySpelling
+		if d.Has(fsm.Restricts) && !tried && !slices.Contains(namelessRestrictions, string(d.Action)) {
 			t.Errorf("%s restricts: add it to namingRestrictions or to namelessRestrictions", d.Action)
 		}
 	}
@@ -120,16 +124,18 @@ func (c spellingCluster) signs(p policy.Principal, key string) bool {
 	return policy.Authorize(s, p, fsm.OpSign, on) == nil && s.Permit(fsm.OpSign, on.Key, on.Key.PrimaryVersion(), "").Allowed
 }
 
-func TestARestrictionStopsTheUseInEverySpelling(t *testing.T) {
-	c := spellingCluster{transporttest.Start(t, "n1")}
-	c.Propose(fsm.TrustAuthority{Authority: fsm.ForeignAuthority{Name: "sso", MaxLife: time.Hour, Provider: &fsm.Provider{
-		Issuer: "https://id.example", Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "preferred_username",
-	}}})
-	admin, n := c.Client(nil), 0
-	for role, forms := range map[fsm.Role][]string{
+// spellings are formats for the name Kim and a number.
+func (c spellingCluster) spellings() map[fsm.Role][]string {
+	return map[fsm.Role][]string{
 		fsm.RoleUser:    {"Kim%d", " Kim%d\r\n", "user/Kim%d", "/Kim%d", "identity/Kim%d", "spiffe://" + c.ID + "/user/Kim%d"},
 		fsm.RoleForeign: {"sso/Kim%d", "sso/kim%d", "foreign/sso/KIM%d", "identity/sso/Kim%d", "spiffe://" + c.ID + "/foreign/sso/Kim%d"},
-	} {
+	}
+}
+
+func TestARestrictionStopsTheUseInEverySpelling(t *testing.T) {
+	c := startWithProvider(t, fsm.FeatureLevel)
+	admin, n := c.Client(nil), 0
+	for role, forms := range c.spellings() {
 		for _, r := range namingRestrictions() {
 			for _, form := range forms {
 				if n++; r.only != "" && r.only != role {
@@ -157,10 +163,7 @@ func TestARestrictionStopsTheUseInEverySpelling(t *testing.T) {
 }
 
 func TestCaseWidensDeniesAndNoGrant(t *testing.T) {
-	c := spellingCluster{transporttest.Start(t, "n1")}
-	c.Propose(fsm.TrustAuthority{Authority: fsm.ForeignAuthority{Name: "sso", MaxLife: time.Hour, Provider: &fsm.Provider{
-		Issuer: "https://id.example", Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "preferred_username",
-	}}})
+	c := startWithProvider(t, fsm.FeatureLevel)
 	s, kim := subject{admin: c.Client(nil), key: "k"}, c.person(fsm.RoleForeign, "Kim")
 	kim.Groups = policy.NamesOf([]string{"Staff"})
 	if _, err := s.admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: s.key, Algorithm: "ed25519"}); err != nil {
@@ -172,6 +175,85 @@ func TestCaseWidensDeniesAndNoGrant(t *testing.T) {
 	}{{"sso/kim", false, false}, {"@sso/staff", false, false}, {"@sso/Staff", false, true}, {"@sso/STAFF", true, false}} {
 		if err := grantSigning(t, s, step.who, step.deny); err != nil || c.signs(kim, s.key) != step.signs {
 			t.Errorf("%+v: %v", step, err)
+		}
+	}
+}
+
+func startWithProvider(t *testing.T, level uint32) spellingCluster {
+	t.Helper()
+	c := spellingCluster{transporttest.Serve(t, vaulttest.StartAtLevel(t, level))}
+	c.Propose(fsm.TrustAuthority{Authority: fsm.ForeignAuthority{Name: "sso", MaxLife: time.Hour, Provider: &fsm.Provider{
+		Issuer: "https://id.example", Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "preferred_username",
+	}}})
+	return c
+}
+
+// A reset waits for an approval. It is refused as not found unless the spelling has led to the person's second factor.
+func TestAFactorResetFindsThePersonInEverySpelling(t *testing.T) {
+	c := startWithProvider(t, fsm.FeatureLevel)
+	admin, n := c.Client(nil), 0
+	for role, forms := range c.spellings() {
+		for _, form := range forms {
+			n++
+			p := c.person(role, fmt.Sprintf("Kim%d", n))
+			_, err := c.Node("n1").Vault.Control.OrderOnce(t.Context(), p, fsm.EnrolFactor{Sealed: []byte("sealed")})
+			must(t, err)
+			_, err = admin.ResetFactor(t.Context(), &vaultpb.ResetFactorRequest{Who: fmt.Sprintf(form, n), Reason: "lost"})
+			if kind.Of(err) != kind.NeedsApproval {
+				t.Errorf("%q: %v", form, err)
+			}
+		}
+	}
+}
+
+func TestAtLevel1ARestrictionNamesWhatItMissed(t *testing.T) {
+	c := startWithProvider(t, 1)
+	admin := c.Client(nil)
+	upper, lower := c.person(fsm.RoleForeign, "Kim"), c.person(fsm.RoleForeign, "kim")
+	for key, user := range map[string]string{"upper": "sso/Kim", "lower": "sso/kim"} {
+		_, err := admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: key, Algorithm: "ed25519", Labels: usersAre(user)})
+		must(t, err)
+	}
+	_, err := admin.StartLockdown(t.Context(), &vaultpb.LockdownRequest{Label: "users=sso/kim", Reason: "left"})
+	if text := fmt.Sprint(err); !strings.Contains(text, "STILL WORK: upper (conclave lockdown start --label users=sso/Kim)") {
+		t.Errorf("the lockdown says %s", text)
+	}
+	if c.signs(lower, "lower") || !c.signs(upper, "upper") {
+		t.Error("the lockdown stops other keys than it says")
+	}
+	_, err = admin.DenyForeign(t.Context(), &vaultpb.DenyForeignRequest{Name: "sso", Identity: "kim"})
+	if text := fmt.Sprint(err); !strings.Contains(text, "deny each of them too: Kim") {
+		t.Errorf("the denial says %s", text)
+	}
+	if c.signs(upper, "upper") {
+		t.Error("the node still serves the other spelling")
+	}
+}
+
+func TestAGrantTakesThisClustersSpellingsOnly(t *testing.T) {
+	c := startWithProvider(t, fsm.FeatureLevel)
+	admin := c.Client(nil)
+	c.person(fsm.RoleUser, "kim")
+	for spelling, ours := range map[string]bool{"user/kim": true, "spiffe://" + c.ID + "/user/kim": true, "spiffe://other/user/kim": false} {
+		standard, err := admin.GetClass(t.Context(), &vaultpb.GetClassRequest{Name: "standard"})
+		must(t, err)
+		class := standard.GetClass()
+		class.Name = fmt.Sprintf("c%d", len(spelling))
+		class.DecryptWithoutQuorum, class.DecryptWithoutQuorumFor = durationpb.New(time.Hour), []string{spelling}
+		made, err := admin.CreateClass(t.Context(), &vaultpb.CreateClassRequest{Class: class})
+		if slices.Equal(made.GetClass().GetDecryptWithoutQuorumFor(), []string{"kim"}) != ours || (err == nil) != ours {
+			t.Errorf("a class for %s: %v, %v", spelling, made, err)
+		}
+		_, err = admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: class.GetName(), Algorithm: "ed25519", Labels: usersAre(spelling)})
+		if (err == nil) != ours {
+			t.Errorf("a key for %s: %v", spelling, err)
+		}
+		if err := grantSigning(t, subject{admin: admin, key: class.GetName()}, spelling, false); (err == nil) != ours {
+			t.Errorf("a grant for %s: %v", spelling, err)
+		}
+		_, _, err = admin.NewToken(t.Context(), &vaultpb.CreateTokenRequest{Role: "user", Name: spelling})
+		if err == nil || strings.Contains(err.Error(), `write "kim"`) != ours {
+			t.Errorf("a token for %s: %v", spelling, err)
 		}
 	}
 }

@@ -101,6 +101,7 @@ func (cs *Classes) Check(ctx context.Context, c policy.Principal, class fsm.Clas
 	if err != nil {
 		return fsm.ClassCheck{}, 0, err
 	}
+	class = s.NormalClass(class)
 	name := class.Name
 	if key != "" {
 		k, found := s.Key(key)

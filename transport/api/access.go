@@ -154,8 +154,8 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 		case r.GetGrants() != nil:
 			change = func(now *fsm.State) (fsm.Command, error) { return changeOfGrants(r.GetGrants()).Command(now, c) }
 		case class != nil:
-			change = func(*fsm.State) (fsm.Command, error) {
-				return fsm.UpdateClass{Class: classFromPB(class.GetClass()), Reason: reason}, nil
+			change = func(now *fsm.State) (fsm.Command, error) {
+				return now.Normalise(fsm.UpdateClass{Class: classFromPB(class.GetClass()), Reason: reason}), nil
 			}
 		case key != nil:
 			change = func(*fsm.State) (fsm.Command, error) {

@@ -15,6 +15,10 @@ import (
 
 // CreateToken records the API token that the caller has signed a warrant for. Issuer is filled in here. The secret stays with the caller.
 func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature) (fsm.Certificate, uint64, error) {
+	if name := fsm.HolderName(c.ID.Cluster(), fsm.Role(g.Role), g.Name); name != g.Name {
+		const format = "%w: your signature covers the name, so the node cannot change its spelling: write %.200q, not %.200q"
+		return fsm.Certificate{}, 0, fmt.Errorf(format, control.ErrInvalid, name, g.Name)
+	}
 	for _, network := range g.Token.Networks {
 		if err := policy.CheckNetwork(network); err != nil {
 			return fsm.Certificate{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)

@@ -58,7 +58,13 @@ type Cluster struct {
 // Start makes a cluster whose nodes have a master and are unsealed. Without names it is one node, n1.
 func Start(t testing.TB, names ...fsm.NodeID) *Cluster {
 	t.Helper()
-	c := Found(t, names...)
+	return StartAtLevel(t, fsm.FeatureLevel, names...)
+}
+
+// StartAtLevel is Start for a cluster that has not been raised beyond a feature level.
+func StartAtLevel(t testing.TB, level uint32, names ...fsm.NodeID) *Cluster {
+	t.Helper()
+	c := foundAtLevel(t, level, names...)
 	c.Genesis()
 	c.Unseal()
 	return c
@@ -66,6 +72,11 @@ func Start(t testing.TB, names ...fsm.NodeID) *Cluster {
 
 // Found makes a cluster without a master: its first node founds it, the others join.
 func Found(t testing.TB, names ...fsm.NodeID) *Cluster {
+	t.Helper()
+	return foundAtLevel(t, fsm.FeatureLevel, names...)
+}
+
+func foundAtLevel(t testing.TB, level uint32, names ...fsm.NodeID) *Cluster {
 	t.Helper()
 	if len(names) == 0 {
 		names = []fsm.NodeID{"n1"}
@@ -76,6 +87,15 @@ func Found(t testing.TB, names ...fsm.NodeID) *Cluster {
 	key := NewKey(t)
 	f, cert, err := members.Found(first.description(), first.Token, false, members.Administrator{Name: Administrator, Key: key.Public(), Life: 365 * 24 * time.Hour}, wholeSecond())
 	c.must(err)
+	if level != fsm.FeatureLevel {
+		entry, err := fsm.DecodeEntry(f.Entry)
+		c.must(err)
+		first := entry.Command.(fsm.InitCluster)
+		first.FeatureLevel = level
+		entry.Command = first
+		f.Entry, err = fsm.EncodeEntry(entry)
+		c.must(err)
+	}
 	c.ID = f.Membership.ClusterID
 	c.AdminCertificate = Pair(cert, key)
 	c.Admin = c.principal(fsm.RoleAdministrator, Administrator, cert)

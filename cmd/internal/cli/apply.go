@@ -149,6 +149,9 @@ func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	for i, want := range m.Keys {
 		steps[i], users = &step{keyResult: keyResult{Name: want.Name}, want: want}, append(users, want.Users...)
 	}
+	if err := ownNames(ctx, a.client, users...); err != nil {
+		return nil, err
+	}
 	slices.Sort(users)
 	a.env.warnOfStrangers(ctx, a.client, []*vaultpb.Label{usersLabel(slices.Compact(users))})
 	err = a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultOpen, "", a.planKey(ctx, steps[i])) })

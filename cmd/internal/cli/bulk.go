@@ -106,6 +106,10 @@ func bulkAction(e *Env, action string) *cobra.Command {
 			var plan []keyResult
 			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
+				if action == "resume" && !namesExactly(k, query.GetLabels()) {
+					e.say("%s is left suspended: its label users has the name in another case", k.GetName())
+					return
+				}
 				unmatched = slices.DeleteFunc(unmatched, func(class string) bool { return class == k.GetClass() })
 				todo.Keys = append(todo.Keys, chosenKey{k.GetName(), k.GetId(), newest(k)})
 				o := keyResult{Name: k.GetName(), Result: "would " + action, Detail: todo.skips(k)}

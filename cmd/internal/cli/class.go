@@ -279,6 +279,9 @@ func (f *controlFlags) apply(cmd *cobra.Command, class *vaultpb.Class) (err erro
 		if bad != nil {
 			return badArgument("--decrypt-without-quorum-for: "+bad.Error(), "")
 		}
+		if clusterIn(text) != "" { // the node shortens it, if it is of this cluster
+			who = fsm.Who(text)
+		}
 		class.DecryptWithoutQuorumFor = append(class.DecryptWithoutQuorumFor, string(who))
 	}
 	if cmd.Flags().Changed("algorithm") {

@@ -79,7 +79,7 @@ func pkiRevoke(e *Env) *cobra.Command {
 				serial = pki.SerialOf(serial) // as lists have it
 				req.Serial = &serial          // also an empty one, which is no number: a variable of a script that is not set
 			}
-			req.Name = fsm.HolderName(fsm.Role(req.GetRole()), req.GetName())
+			req.Name = fsm.HolderName(clusterIn(req.GetName()), fsm.Role(req.GetRole()), req.GetName())
 			if err := e.confirm(cmd.Context(), revocation(e, req)); err != nil {
 				return err
 			}

@@ -43,7 +43,11 @@ func tokenCreate(e *Env) *cobra.Command {
 				}
 			}
 			req.RequestId = e.flags.requestID
-			req.Name, req.Networks = fsm.HolderName(fsm.Role(req.GetRole()), req.GetName()), policy.NormalNetworks(req.GetNetworks())
+			name, err := holderName(cmd.Context(), c, req.GetRole(), req.GetName())
+			if err != nil {
+				return err
+			}
+			req.Name, req.Networks = name, policy.NormalNetworks(req.GetNetworks())
 			token, reply, err := c.NewToken(cmd.Context(), req)
 			if err != nil {
 				return notRepeatable(err, "token")
