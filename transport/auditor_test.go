@@ -30,6 +30,7 @@ var readable = []string{
 	"GetKey", "ListKeys", "KeyHistory", "GetPublicKey", "GetClass", "ListClasses", "CheckClass", "Status", "ListNodes", "ListCertificates", "ListEvents", "ReadRecords", "TreeHeads", "GetCheckpoint", "ProveKey", "ListUses", "GetAuthority",
 	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns", "GetMinutes", "GetSelf",
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
+	"AnalyseIncident", "AnalyseDismissal",
 }
 
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.

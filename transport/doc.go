@@ -4,6 +4,7 @@
 //	api                             the handlers of the RPCs, their table, and the conversion between protobuf and domain types
 //	rest, transit, publish, console one folder for each protocol; each turns its requests into calls of the API
 //	agent, kms, p11                 protocols that run on the client's machine
+//	incident                        the analysis of a compromised key or a dismissal, for the API and the command line
 //	client, vaultpb, kind           the public Go API
 //
 // This package itself has the wiring (server.go), and the pages that belong to no protocol: health and metrics.

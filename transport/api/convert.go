@@ -121,6 +121,7 @@ func certificateToPB(c fsm.Certificate) *vaultpb.Certificate {
 	return &vaultpb.Certificate{
 		Serial: c.Serial, Role: string(c.Role), Name: c.Name, NotBefore: stamp(c.NotBefore), NotAfter: stamp(c.NotAfter),
 		Revoked: c.RevokedAt != 0, Reason: c.Reason, KeySha256: c.Key.String(), IssuedBy: string(c.By), IssuedWith: c.With, Origin: c.Origin,
+		RevokedIndex: c.RevokedAt,
 	}
 }
 

@@ -90,7 +90,9 @@ func conversions() map[string]conversion {
 			"UnsealedBoot": internal, "UnsealedAt": "status asks the node itself", "DrainedAt": "standing says so", "RemovedAt": "standing says so", "Witness": "standing says so",
 			"Generation": "status says who waits for a new master", "OpenedAt": internal, "LastDrain": internal, "Restart": "status has it", "Anchor": "the lifecycle log has it, and status what is wrong with it",
 		}},
-		"certificate": {certificate, func() proto.Message { return certificateToPB(*certificate) }, map[string][]string{"revoked": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"}},
+		"certificate": {certificate, func() proto.Message { return certificateToPB(*certificate) }, map[string][]string{
+			"revoked": {"RevokedAt"}, "revoked_index": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"},
+		},
 			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own"}},
 		"checkpoint":  {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
 		"proven":      {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},

@@ -77,6 +77,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Access_Explain_FullMethodName:          {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Access_WhoCan_FullMethodName:           {Cost: pipeline.Heavy},
 	vaultpb.Access_ReplayUses_FullMethodName:       {Cost: pipeline.Heavy},
+	vaultpb.Access_AnalyseIncident_FullMethodName:  {Cost: pipeline.Heavy},
+	vaultpb.Access_AnalyseDismissal_FullMethodName: {Cost: pipeline.Heavy},
 
 	vaultpb.Approvals_RequireApproval_FullMethodName: {Cost: pipeline.Heavy},
 	vaultpb.Approvals_ListApprovals_FullMethodName:   {Cost: pipeline.Heavy},

@@ -35,6 +35,7 @@ type (
 	accessServer struct {
 		vaultpb.UnimplementedAccessServer
 		answering
+		inside grpc.ClientConnInterface
 	}
 	approvalsServer struct {
 		vaultpb.UnimplementedApprovalsServer
@@ -61,12 +62,12 @@ type (
 // New returns the API of one node, for its pipeline.
 func New(node string, v *vault.Vault) pipeline.API {
 	a := answering{node, v}
-	return pipeline.API{Methods: methods, Register: func(r grpc.ServiceRegistrar) {
+	return pipeline.API{Methods: methods, Register: func(r grpc.ServiceRegistrar, inside grpc.ClientConnInterface) {
 		vaultpb.RegisterKeysServer(r, keysServer{answering: a})
 		vaultpb.RegisterClassesServer(r, classesServer{answering: a})
 		vaultpb.RegisterCryptoServer(r, cryptoServer{answering: a})
 		vaultpb.RegisterClusterServer(r, clusterServer{answering: a})
-		vaultpb.RegisterAccessServer(r, accessServer{answering: a})
+		vaultpb.RegisterAccessServer(r, accessServer{answering: a, inside: inside})
 		vaultpb.RegisterApprovalsServer(r, approvalsServer{answering: a})
 		vaultpb.RegisterLoginsServer(r, loginsServer{answering: a})
 		vaultpb.RegisterIssuersServer(r, issuersServer{answering: a})

@@ -313,6 +313,18 @@ func (c *Client) ReplayUses(ctx context.Context, in *vaultpb.ReplayUsesRequest, 
 	return invoke[vaultpb.ReplayUsesReply](ctx, c, vaultpb.Access_ReplayUses_FullMethodName, in, opts)
 }
 
+// AnalyseIncident says who used a key that may be compromised, who can use it, and which steps remain. It changes nothing.
+// It reads with the caller's rights, and names in `unknown` what it could not read.
+func (c *Client) AnalyseIncident(ctx context.Context, in *vaultpb.AnalyseIncidentRequest, opts ...grpc.CallOption) (*vaultpb.AnalyseIncidentReply, error) {
+	return invoke[vaultpb.AnalyseIncidentReply](ctx, c, vaultpb.Access_AnalyseIncident_FullMethodName, in, opts)
+}
+
+// AnalyseDismissal lists what was made with somebody's certificates and is still valid, before or after their revocation.
+// It changes nothing, and needs the rights to list certificates, tokens, trusted authorities, grants and nodes.
+func (c *Client) AnalyseDismissal(ctx context.Context, in *vaultpb.AnalyseDismissalRequest, opts ...grpc.CallOption) (*vaultpb.AnalyseDismissalReply, error) {
+	return invoke[vaultpb.AnalyseDismissalReply](ctx, c, vaultpb.Access_AnalyseDismissal_FullMethodName, in, opts)
+}
+
 // RequireApproval sets what the whole cluster demands for an operation. Lowering a rule needs the approval that the rule demands.
 func (c *Client) RequireApproval(ctx context.Context, in *vaultpb.RequireApprovalRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
 	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_RequireApproval_FullMethodName, in, opts)

@@ -550,3 +550,11 @@ func (s signer) Public() crypto.PublicKey { return ed25519.PublicKey(s.Identity.
 func (s signer) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
 	return s.Identity.Sign(message), nil
 }
+
+func TestTheIncidentPageListsTheSteps(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	create(t, c.Client(nil), "cards", "aes-256-gcm", &vaultpb.Label{Name: "users", Value: "kim"})
+	c.Issue(fsm.RoleUser, "kim", time.Hour, 0)
+	v := loggedIn(t, c, c.Issue(fsm.RoleAuditor, "eve", time.Hour, 0)).get("key?name=cards").says("What to do if it is compromised")
+	v.get("incident?name=cards").says("conclave key suspend cards", "conclave rewrap cards", "Who can decrypt", "kim", "!may be incomplete")
+}

@@ -9,6 +9,7 @@
 //	session.go    the sealed cookies            login.go      token, certificate, second factor     provider.go  OpenID Connect
 //	cluster.go    the first page                keys.go       search, and one key                   change.go    what is said before the click
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
+//	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call
 //	pages/        the templates                 assets/       style and scripts, served as they are
 //

@@ -84,8 +84,10 @@ func signing(v *vault.Vault) API {
 	service := vaultpb.Crypto_ServiceDesc
 	service.Methods = slices.DeleteFunc(slices.Clone(service.Methods), func(m grpc.MethodDesc) bool { return m.MethodName != "Sign" })
 	return API{
-		Methods:  map[string]Method{vaultpb.Crypto_Sign_FullMethodName: {Cost: KeyUse}},
-		Register: func(r grpc.ServiceRegistrar) { r.RegisterService(&service, signer{vault: v}) },
+		Methods: map[string]Method{vaultpb.Crypto_Sign_FullMethodName: {Cost: KeyUse}},
+		Register: func(r grpc.ServiceRegistrar, _ grpc.ClientConnInterface) {
+			r.RegisterService(&service, signer{vault: v})
+		},
 	}
 }
 

@@ -11,7 +11,8 @@ import (
 // API is what a pipeline serves.
 type API struct {
 	// Register registers the services. It is called twice: for gRPC, and for calls inside the node.
-	Register func(grpc.ServiceRegistrar)
+	// inside is Pipeline.Client, for a handler that answers by calling other RPCs as its caller.
+	Register func(r grpc.ServiceRegistrar, inside grpc.ClientConnInterface)
 	// Methods has a row for each RPC, by its full name.
 	Methods map[string]Method
 }

@@ -75,7 +75,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	s.inFlight = newInFlight(cfg.Node, s.refusals, control.Known)
 	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, defaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
 	s.within = inside{s, make(map[string]insideMethod)}
-	api.Register(s.within)
+	api.Register(s.within, s.within)
 	for name := range s.within.methods {
 		if _, ok := api.Methods[name]; !ok {
 			panic("pipeline: the table of methods has no row for " + name)
@@ -166,6 +166,6 @@ func (s *Pipeline) newGRPC(g greeter) *grpc.Server {
 		grpc.WaitForHandlers(true),
 	)
 	healthpb.RegisterHealthServer(rpc, s.health)
-	s.api.Register(rpc)
+	s.api.Register(rpc, s.within)
 	return rpc
 }

@@ -3,7 +3,7 @@
 // A caller is known by a client certificate, or by an API token in the metadata: `authorization: Bearer cvt_…`.
 //
 // Errors are google.rpc.Status with a google.rpc.ErrorInfo of domain "conclave" whose reason names the kind of error; the
-// table is in transport/errors.go.
+// table is in transport/pipeline/errors.go.
 //
 // Consistency tokens: every reply has a field `index`, the index of the last log entry that it reflects. Any request may carry the
 // metadata key `conclave-min-index`, one decimal number: the node answers from a state that has applied that entry, and waits for
@@ -2452,6 +2452,8 @@ const (
 	Access_Explain_FullMethodName          = "/conclave.vault.v1.Access/Explain"
 	Access_WhoCan_FullMethodName           = "/conclave.vault.v1.Access/WhoCan"
 	Access_ReplayUses_FullMethodName       = "/conclave.vault.v1.Access/ReplayUses"
+	Access_AnalyseIncident_FullMethodName  = "/conclave.vault.v1.Access/AnalyseIncident"
+	Access_AnalyseDismissal_FullMethodName = "/conclave.vault.v1.Access/AnalyseDismissal"
 )
 
 // AccessClient is the client API for Access service.
@@ -2480,6 +2482,12 @@ type AccessClient interface {
 	WhoCan(ctx context.Context, in *WhoCanRequest, opts ...grpc.CallOption) (*WhoCanReply, error)
 	// ReplayUses sums up the usage logs. With a change, which is not made, it has only the uses that the change would have refused.
 	ReplayUses(ctx context.Context, in *ReplayUsesRequest, opts ...grpc.CallOption) (*ReplayUsesReply, error)
+	// AnalyseIncident says who used a key that may be compromised, who can use it, and which steps remain. It changes nothing.
+	// It reads with the caller's rights, and names in `unknown` what it could not read.
+	AnalyseIncident(ctx context.Context, in *AnalyseIncidentRequest, opts ...grpc.CallOption) (*AnalyseIncidentReply, error)
+	// AnalyseDismissal lists what was made with somebody's certificates and is still valid, before or after their revocation.
+	// It changes nothing, and needs the rights to list certificates, tokens, trusted authorities, grants and nodes.
+	AnalyseDismissal(ctx context.Context, in *AnalyseDismissalRequest, opts ...grpc.CallOption) (*AnalyseDismissalReply, error)
 }
 
 type accessClient struct {
@@ -2590,6 +2598,26 @@ func (c *accessClient) ReplayUses(ctx context.Context, in *ReplayUsesRequest, op
 	return out, nil
 }
 
+func (c *accessClient) AnalyseIncident(ctx context.Context, in *AnalyseIncidentRequest, opts ...grpc.CallOption) (*AnalyseIncidentReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnalyseIncidentReply)
+	err := c.cc.Invoke(ctx, Access_AnalyseIncident_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) AnalyseDismissal(ctx context.Context, in *AnalyseDismissalRequest, opts ...grpc.CallOption) (*AnalyseDismissalReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnalyseDismissalReply)
+	err := c.cc.Invoke(ctx, Access_AnalyseDismissal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServer is the server API for Access service.
 // All implementations must embed UnimplementedAccessServer
 // for forward compatibility.
@@ -2616,6 +2644,12 @@ type AccessServer interface {
 	WhoCan(context.Context, *WhoCanRequest) (*WhoCanReply, error)
 	// ReplayUses sums up the usage logs. With a change, which is not made, it has only the uses that the change would have refused.
 	ReplayUses(context.Context, *ReplayUsesRequest) (*ReplayUsesReply, error)
+	// AnalyseIncident says who used a key that may be compromised, who can use it, and which steps remain. It changes nothing.
+	// It reads with the caller's rights, and names in `unknown` what it could not read.
+	AnalyseIncident(context.Context, *AnalyseIncidentRequest) (*AnalyseIncidentReply, error)
+	// AnalyseDismissal lists what was made with somebody's certificates and is still valid, before or after their revocation.
+	// It changes nothing, and needs the rights to list certificates, tokens, trusted authorities, grants and nodes.
+	AnalyseDismissal(context.Context, *AnalyseDismissalRequest) (*AnalyseDismissalReply, error)
 	mustEmbedUnimplementedAccessServer()
 }
 
@@ -2655,6 +2689,12 @@ func (UnimplementedAccessServer) WhoCan(context.Context, *WhoCanRequest) (*WhoCa
 }
 func (UnimplementedAccessServer) ReplayUses(context.Context, *ReplayUsesRequest) (*ReplayUsesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplayUses not implemented")
+}
+func (UnimplementedAccessServer) AnalyseIncident(context.Context, *AnalyseIncidentRequest) (*AnalyseIncidentReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AnalyseIncident not implemented")
+}
+func (UnimplementedAccessServer) AnalyseDismissal(context.Context, *AnalyseDismissalRequest) (*AnalyseDismissalReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AnalyseDismissal not implemented")
 }
 func (UnimplementedAccessServer) mustEmbedUnimplementedAccessServer() {}
 func (UnimplementedAccessServer) testEmbeddedByValue()                {}
@@ -2857,6 +2897,42 @@ func _Access_ReplayUses_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Access_AnalyseIncident_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnalyseIncidentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).AnalyseIncident(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_AnalyseIncident_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).AnalyseIncident(ctx, req.(*AnalyseIncidentRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_AnalyseDismissal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnalyseDismissalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).AnalyseDismissal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_AnalyseDismissal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).AnalyseDismissal(ctx, req.(*AnalyseDismissalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Access_ServiceDesc is the grpc.ServiceDesc for Access service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2903,6 +2979,14 @@ var Access_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplayUses",
 			Handler:    _Access_ReplayUses_Handler,
+		},
+		{
+			MethodName: "AnalyseIncident",
+			Handler:    _Access_AnalyseIncident_Handler,
+		},
+		{
+			MethodName: "AnalyseDismissal",
+			Handler:    _Access_AnalyseDismissal_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -394,17 +394,9 @@ func caList(e *Env) *cobra.Command {
 func caShow(e *Env) *cobra.Command {
 	return ofIssuer(e, "show NAME", "Show an authority with its certificates and templates", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
-		defer warnOfVersions(e, reply.GetIssuer())
+		defer warnOf(e, advice.IssuerWarnings(reply.GetIssuer()))
 		return e.show(reply, err)
 	})
-}
-
-func warnOfVersions(e *Env, i *vaultpb.Issuer) {
-	warnings := slices.Clone(i.GetWarnings())
-	for _, one := range i.GetCertificates() {
-		warnings = append(warnings, one.GetWarning())
-	}
-	warnOf(e, warnings)
 }
 
 // warnOf says what the cluster has against authorities, each thing once.

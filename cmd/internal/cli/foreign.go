@@ -172,9 +172,9 @@ func pkiDistrust(e *Env) *cobra.Command {
 				return err
 			}
 			req.Name, req.RequestId = args[0], e.flags.requestID
-			report, err := reach{e, c}.ended(cmd.Context(), func() error { return e.show(c.DistrustAuthority(cmd.Context(), req)) })
-			if err == nil && cmd.Parent().Name() == "provider" { // the clients of an external CA are not recorded
-				report()
+			reply, err := c.DistrustAuthority(cmd.Context(), req)
+			if err = e.show(reply, err); err == nil && cmd.Parent().Name() == "provider" { // the clients of an external CA are not recorded
+				reach{e, c}.ended(cmd.Context(), reply.GetIndex())
 			}
 			return err
 		}),

@@ -19,13 +19,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
@@ -79,16 +82,17 @@ func pkiRevoke(e *Env) *cobra.Command {
 				serial = pki.SerialOf(serial) // as lists have it
 				req.Serial = &serial          // also an empty one, which is no number: a variable of a script that is not set
 			}
-			req.Name = fsm.HolderName(clusterIn(req.GetName()), fsm.Role(req.GetRole()), req.GetName())
+			typed := req.GetName()
+			req.Name = fsm.HolderName(clusterIn(typed), fsm.Role(req.GetRole()), typed)
 			if err := e.confirm(cmd.Context(), revocation(e, req)); err != nil {
 				return err
 			}
 			req.RequestId = e.flags.requestID
-			var reply *vaultpb.OrderReply
-			report, err := reach{e, c}.ended(cmd.Context(), func() (err error) {
-				reply, err = c.RevokeCertificate(cmd.Context(), req)
-				return err
-			})
+			sent := proto.CloneOf(req)
+			if clusterIn(typed) != "" { // the node refuses an ID of another cluster; asking it first would delay the revocation
+				sent.Name = typed
+			}
+			reply, err := c.RevokeCertificate(cmd.Context(), sent)
 			reach{e, c}.nearPeople(cmd.Context(), err, req.GetRole()+"/"+req.GetName())
 			if status.Code(err) == codes.Unauthenticated && ownRevocation(e, req) { // it cut its own connection, and the second try is nobody's
 				e.say("your certificate is not accepted any more: it is revoked")
@@ -100,15 +104,16 @@ func pkiRevoke(e *Env) *cobra.Command {
 			if ownRevocation(e, req) { // who cannot ask any more
 				return nil
 			}
-			report()
-			left, err := remains(cmd.Context(), c, req) // after it, because the revocation waits for nothing
+			reach{e, c}.ended(cmd.Context(), reply.GetIndex())
+			dismissed := &vaultpb.AnalyseDismissalRequest{Role: req.GetRole(), Name: req.GetName(), Serial: req.GetSerial()}
+			left, err := incident.New(c, time.Now()).Dismissal(cmd.Context(), dismissed) // after it, because the revocation waits for nothing
 			if err != nil {
 				e.say("warning: it is not known what else was made with it and is still good; see conclave pki list -o wide: %v", err)
 			}
-			if len(left) > 0 {
+			if len(left.GetItems()) > 0 {
 				e.say("warning: this was made with it, or with what was made with it, and is still good:")
-				for _, line := range left {
-					e.say("  %s", line)
+				for _, one := range left.GetItems() {
+					e.say("  %s", one.GetDescription())
 				}
 				e.say("end what nobody else knows, too: conclave pki revoke --role ROLE --name NAME [--serial SERIAL]; and who issued a certificate may have its key, so the others renew theirs: conclave pki renew --revoke-others")
 			}
@@ -165,7 +170,11 @@ func pkiIssue(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "issue", Short: "Issue a certificate; its private key is made here and never leaves", Args: cobra.NoArgs,
 		RunE: e.withClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			req.RequestId = e.flags.requestID
+			name, err := holderName(cmd.Context(), c, req.GetRole(), req.GetName())
+			if err != nil {
+				return err
+			}
+			req.Name, req.RequestId = name, e.flags.requestID
 			files, err := filesFor(out, req.GetName())
 			if err != nil {
 				return err
@@ -479,4 +488,12 @@ func canVouch(ctx context.Context, c *client.Client) error {
 	}
 	return errors.New("the present CA came from release f15aee9 and cannot vouch for a new one: no client could connect until it has " +
 		"the new ca.crt from a node's data directory. If you are ready for that, add --force")
+}
+
+func isGood(r *vaultpb.Certificate) bool {
+	return !r.GetRevoked() && r.GetNotAfter().AsTime().After(time.Now())
+}
+
+func sameHolder(a, b *vaultpb.Certificate) bool {
+	return a.GetRole() == b.GetRole() && a.GetName() == b.GetName()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -78,24 +79,22 @@ func (r reach) keys(ctx context.Context, q *vaultpb.ListKeysRequest, visit func(
 
 // credential is a certificate, a token or a session.
 type credential struct {
-	who    fsm.Who
-	serial string
-	groups []string
-	valid  bool
+	who       fsm.Who
+	groups    []string
+	expired   bool
+	revoked   bool
+	revokedAt uint64 // a log index; nodes of earlier releases do not report it
 }
 
 func (r reach) tokens(ctx context.Context) (all []credential, err error) {
-	next := func(q *vaultpb.ListTokensRequest, token string) { q.PageToken = token }
-	for page, err := range client.Pages(ctx, r.client.ListTokens, &vaultpb.ListTokensRequest{PageSize: maxPage}, next) {
-		if err != nil {
-			return nil, err
-		}
-		for _, t := range page.GetItems() {
-			valid := !t.GetRevoked() && t.GetRenewableUntil().AsTime().After(time.Now())
-			all = append(all, credential{fsm.ShortName(t.GetRole() + "/" + t.GetName()), t.GetId(), t.GetGroups(), valid})
-		}
+	tokens, err := incident.New(r.client, time.Now()).Tokens(ctx)
+	for _, t := range tokens {
+		all = append(all, credential{
+			who: fsm.ShortName(t.GetRole() + "/" + t.GetName()), groups: t.GetGroups(),
+			expired: !t.GetRenewableUntil().AsTime().After(time.Now()), revoked: t.GetRevoked(), revokedAt: t.GetRevokedIndex(),
+		})
 	}
-	return all, nil
+	return all, err
 }
 
 func (r reach) credentials(ctx context.Context) ([]credential, error) {
@@ -103,16 +102,14 @@ func (r reach) credentials(ctx context.Context) ([]credential, error) {
 	if err != nil {
 		return nil, err
 	}
-	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
-	for page, err := range client.Pages(ctx, r.client.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: maxPage}, next) {
-		if err != nil {
-			return nil, err
-		}
-		for _, c := range page.GetItems() {
-			all = append(all, credential{who: fsm.ShortName(c.GetRole() + "/" + c.GetName()), serial: c.GetSerial(), valid: isGood(c)})
-		}
+	certificates, err := incident.New(r.client, time.Now()).Certificates(ctx)
+	for _, c := range certificates {
+		all = append(all, credential{
+			who:     fsm.ShortName(c.GetRole() + "/" + c.GetName()),
+			expired: !c.GetNotAfter().AsTime().After(time.Now()), revoked: c.GetRevoked(), revokedAt: c.GetRevokedIndex(),
+		})
 	}
-	return all, nil
+	return all, err
 }
 
 // names are those by which a rule can name the holder.
@@ -141,31 +138,28 @@ func (r reach) nearPeople(ctx context.Context, refusal error, typed string) {
 	}
 }
 
-// ended runs a command that ends credentials, and counts those that were valid before it and are not after it.
-func (r reach) ended(ctx context.Context, restrict func() error) (report func(), err error) {
-	brief, cancel := context.WithTimeout(ctx, time.Second) // the restriction must not wait for a report
-	defer cancel()
-	before, listErr := r.credentials(brief)
-	return func() {
-		after, err := r.credentials(ctx)
-		if !r.known(listErr) || !r.known(err) {
+// ended counts the credentials that the log entry at an index revoked.
+func (r reach) ended(ctx context.Context, index uint64) {
+	all, err := r.credentials(ctx)
+	if !r.known(err) {
+		return
+	}
+	people, n := map[fsm.Who]bool{}, 0
+	for _, c := range all {
+		if c.revoked && c.revokedAt == 0 {
+			r.env.say("this node's release does not report what a revocation reached; see conclave pki list and conclave token list")
 			return
 		}
-		valid, people, n := map[string]bool{}, map[fsm.Who]bool{}, 0
-		for _, c := range before {
-			valid[c.serial] = c.valid
+		if c.revoked && c.revokedAt == index && !c.expired {
+			n, people[c.who] = n+1, true
 		}
-		for _, c := range after {
-			if valid[c.serial] && !c.valid {
-				n, people[c.who] = n+1, true
-			}
-		}
-		if n == 0 {
-			r.env.say("warning: NOTHING REACHED: no certificate, token or session that the cluster records was still valid")
-			return
-		}
-		r.env.say("reached %s of %s", amount(n, "certificate, token or session", "certificates, tokens or sessions"), amount(len(people), "person", "people"))
-	}, restrict()
+	}
+	if n == 0 {
+		r.env.say("warning: NOTHING REACHED: no certificate, token or session that the cluster records was still valid")
+		return
+	}
+	credentials := amount(n, "certificate, token or session", "certificates, tokens or sessions")
+	r.env.say("reached %s of %s", credentials, amount(len(people), "person", "people"))
 }
 
 // lockdown counts the keys of a lockdown, or shows near matches if it was refused for choosing none.
@@ -261,7 +255,7 @@ func (r reach) deny(ctx context.Context, g *vaultpb.Grant) {
 		}
 	}
 	for _, c := range all {
-		if c.valid && slices.ContainsFunc(c.names(), func(name string) bool { return who.Alike(fsm.Who(name)) }) {
+		if !c.expired && !c.revoked && slices.ContainsFunc(c.names(), func(name string) bool { return who.Alike(fsm.Who(name)) }) {
 			people[string(c.who)] = true
 		}
 	}
@@ -306,18 +300,20 @@ func (r reach) denial(ctx context.Context, req *vaultpb.DenyForeignRequest) {
 	r.env.say("reached %s of %s", amount(sessions, "session", "sessions"), amount(len(people), "person", "people"))
 }
 
-// deniedWith lists the identities that one command denied: the typed one, and those of people who were renamed to it.
+// deniedWith lists the identities that one command denied: the typed one, and after it those of people who were renamed to it.
 func deniedWith(a *vaultpb.ForeignAuthority, typed fsm.Who) (names []string) {
-	var at time.Time
+	var first *vaultpb.Denial
 	for _, d := range a.GetDenied() {
-		if at = d.GetAt().AsTime(); typed.Alike(fsm.Who(a.GetName() + "/" + d.GetIdentity())) {
-			break
+		name := a.GetName() + "/" + d.GetIdentity()
+		if first == nil && typed.Alike(fsm.Who(name)) {
+			first = d
+		}
+		if first != nil && d.GetAt().AsTime().Equal(first.GetAt().AsTime()) {
+			names = append(names, name)
 		}
 	}
-	for _, d := range a.GetDenied() {
-		if d.GetAt().AsTime().Equal(at) {
-			names = append(names, a.GetName()+"/"+d.GetIdentity())
-		}
+	if first == nil { // the node read the name in a way that the client cannot, such as identity/NAME
+		return []string{string(typed)}
 	}
 	return names
 }

@@ -79,6 +79,7 @@ func TestScripts(t *testing.T) {
 			"masked":  masked,
 			"company": company,
 			"fits":    fits,
+			"stage":   stage,
 		},
 	})
 }

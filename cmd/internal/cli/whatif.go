@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -165,30 +166,19 @@ func countOf(uses *vaultpb.ReplayUsesReply) (n uint64) {
 
 // replay adds up all pages, the most frequent line first, and says whose uses are missing.
 func replay(ctx context.Context, e *Env, c *client.Client, req *vaultpb.ReplayUsesRequest) (*vaultpb.ReplayUsesReply, error) {
-	all, lines, told := &vaultpb.ReplayUsesReply{}, map[[6]string]*vaultpb.UseSum{}, time.Now()
-	for page, err := range client.Pages(ctx, c.ReplayUses, req, func(q *vaultpb.ReplayUsesRequest, token string) { q.PageToken = token }) {
-		if err != nil {
-			return nil, err
-		}
-		for _, sum := range page.GetItems() {
-			alike := [6]string{sum.GetPrincipal(), sum.GetAction(), sum.GetKey(), sum.GetAddress(), sum.GetNode(), sum.GetRefused()}
-			if line := lines[alike]; line != nil {
-				line.Count, line.Last = line.Count+sum.GetCount(), sum.GetLast()
-			} else {
-				lines[alike], all.Items = sum, append(all.Items, sum)
-			}
-		}
-		all.UsedGrants = slices.Compact(slices.Sorted(slices.Values(append(all.UsedGrants, page.GetUsedGrants()...))))
-		all.Index, all.Needs, all.Unanswered = page.GetIndex(), page.GetNeeds(), page.GetUnanswered()
+	told := time.Now()
+	all, err := incident.New(c, told).Uses(ctx, req, func() {
 		if time.Since(told) > 5*time.Second {
 			told = time.Now()
 			e.say("still reading the usage logs; a later --since is faster")
 		}
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, m := range all.GetUnanswered() {
 		e.say("warning: uses of node %s are missing: %s", m.GetNode(), m.GetError())
 	}
-	slices.SortStableFunc(all.Items, func(a, b *vaultpb.UseSum) int { return cmp.Compare(b.GetCount(), a.GetCount()) })
 	return all, nil
 }
 

@@ -1,0 +1,85 @@
+package incident
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/pem"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// replaceAuthority notes what ends the trust in a CA, because verifiers do not see a key's state. It is left to a person, because it
+// stops every server below that CA.
+func (in *inquiry) replaceAuthority(ctx context.Context) {
+	name, parent, length := in.key.GetName(), " --parent PARENT", uint32(0)
+	reply, err := in.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
+	if err != nil {
+		in.missing("the authority", err)
+		in.yours("revoke", "have its certificates revoked above it: conclave help ca")
+	}
+	in.Warnings = advice.IssuerWarnings(reply.GetIssuer())
+	for _, rule := range reply.GetIssuer().GetTrustingRules() {
+		in.noteRule(rule)
+	}
+	for _, provider := range reply.GetIssuer().GetTrustingProviders() {
+		in.noteProvider(provider)
+	}
+	for _, had := range reply.GetIssuer().GetCertificates() {
+		length = had.GetPathLength() // the latest counts, as it does for the parent
+		block, above := pem.Decode([]byte(had.GetChain()))
+		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
+		if err != nil || len(bytes.TrimSpace(above)) == 0 {
+			in.yours("distrust", "take the root "+had.GetSubject()+" out of every verifier, and replace the authorities below it")
+			parent = ""
+			continue
+		}
+		serial := own.SerialNumber.Text(16)
+		record := in.recordOf(ctx, serial, had.GetChain())
+		if own.NotAfter.Before(in.now) { // it needs no revocation, and the cluster may have forgotten who signed it
+			parent = " --parent " + cmp.Or(record.GetIssuer(), "PARENT")
+			continue
+		}
+		if record == nil {
+			in.yours("revoke", "have "+own.Issuer.String()+" revoke the serial number "+hex.EncodeToString(own.SerialNumber.Bytes()))
+			parent = " --request FILE"
+			continue
+		}
+		if parent = " --parent " + record.GetIssuer(); !fsm.Cause(record.GetCause()).Compromise() {
+			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
+		}
+	}
+	in.yours("check", "conclave ca show "+name+"   # do what its warnings say: a version may have more certificates")
+	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
+	certify := "conclave ca create " + name + parent
+	if length > 0 { // without it the authorities below could not be certified again
+		certify += fmt.Sprintf(" --path-length %d", length)
+	}
+	in.yours("certify", certify+" --subject CN=NAME")
+}
+
+// recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.
+func (in *inquiry) recordOf(ctx context.Context, serial, chain string) *vaultpb.Issued {
+	next := func(q *vaultpb.ListIssuersRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(ctx, in.issuers.ListIssuers, &vaultpb.ListIssuersRequest{}, next) {
+		in.missing("the list of issuers", err)
+		for _, one := range page.GetItems() {
+			found, err := in.issuers.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: one.GetName(), Serial: serial})
+			if kind.Of(err) == kind.NotFound || in.missing("the certificates of "+one.GetName(), err) {
+				continue
+			}
+			if strings.HasPrefix(chain, found.GetCertificate()) {
+				return found.GetIssued()
+			}
+		}
+	}
+	return nil
+}

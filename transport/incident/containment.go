@@ -1,0 +1,56 @@
+package incident
+
+import (
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// The states of a step.
+const (
+	ToDo      = "to do"
+	NotNeeded = "not needed"
+	// Yours marks a step that is left to a person.
+	Yours = "yours"
+)
+
+// Suspend is the first step: it stops the key, and can be undone.
+func Suspend(key *vaultpb.Key) *vaultpb.IncidentStep {
+	inUse := anyVersion(key, func(s fsm.KeyState) bool { return s.Accepts(fsm.ActionSuspend) })
+	suspended := fsm.StateNamed(key.GetState()) == fsm.StateSuspended
+	return step("suspend", inUse && !suspended, "conclave key suspend "+key.GetName()+" --reason TEXT")
+}
+
+// Record is the second step: it marks every version as compromised.
+func Record(key *vaultpb.Key) *vaultpb.IncidentStep {
+	unrecorded := anyVersion(key, func(s fsm.KeyState) bool { return s.After(fsm.ActionCompromise) == fsm.StateCompromised })
+	return step("record", unrecorded, "conclave key revoke "+key.GetName()+" --reason key-compromise")
+}
+
+// Rotate is the third step. It is nil if the cluster has only the public key.
+func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
+	if key.GetPublicOnly() {
+		return nil
+	}
+	return step("rotate", true, "conclave key rotate "+key.GetName())
+}
+
+func containment(key *vaultpb.Key) []*vaultpb.IncidentStep {
+	steps := []*vaultpb.IncidentStep{Suspend(key), Record(key)}
+	if rotate := Rotate(key); rotate != nil {
+		steps = append(steps, rotate)
+	}
+	return steps
+}
+
+func step(name string, needed bool, command string) *vaultpb.IncidentStep {
+	if !needed {
+		return &vaultpb.IncidentStep{Step: name, State: NotNeeded, Command: command}
+	}
+	return &vaultpb.IncidentStep{Step: name, State: ToDo, Command: command}
+}
+
+func anyVersion(key *vaultpb.Key, matches func(fsm.KeyState) bool) bool {
+	return slices.ContainsFunc(key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return matches(fsm.StateNamed(v.GetState())) })
+}

@@ -1,0 +1,158 @@
+package incident
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// Findings are the steps that are left to a person.
+type Findings struct {
+	Steps []*vaultpb.IncidentStep
+	// Warnings are the cluster's about the key's CA, sorted.
+	Warnings []string
+	// Gaps say why the steps may be incomplete.
+	Gaps []Gap
+}
+
+// inquiry collects the findings about one key.
+type inquiry struct {
+	Analyst
+	Findings
+	key *vaultpb.Key
+}
+
+// FollowUp finds what a person must do beyond suspending, recording and rotating a key.
+func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
+	in := &inquiry{Analyst: a, key: key}
+	name, algorithm := key.GetName(), hsm.Algorithm(key.GetAlgorithm())
+	if algorithm.Family() == hsm.FamilySign && key.GetIssues() != string(fsm.IssuesX509) {
+		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
+		in.noteTrust(ctx)
+		if keys := in.fingerprints(ctx); len(keys) > 0 {
+			in.noteHolders(ctx, keys)
+			in.noteSessions(ctx, keys)
+		}
+	}
+	switch {
+	case key.GetIssues() == string(fsm.IssuesX509):
+		in.replaceAuthority(ctx)
+	case algorithm.Family() == hsm.FamilyCipher:
+		in.yours("rewrap", "conclave rewrap "+name+" --reason TEXT --in FILE --out FILE")
+	case key.GetIssues() == string(fsm.IssuesSSH):
+		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   # on every machine that trusts it")
+	case key.GetIssues() == string(fsm.IssuesJWT):
+		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
+	case algorithm.Asymmetric():
+		in.yours("publish", "conclave key public "+name)
+	default:
+		in.yours("replace", "make every MAC anew that is still relied on: conclave mac "+name)
+	}
+	return in.Findings
+}
+
+// missing reports whether a read failed, and notes that.
+func (in *inquiry) missing(what string, err error) bool {
+	if err != nil {
+		in.Gaps = append(in.Gaps, Gap{what, err})
+	}
+	return err != nil
+}
+
+func (in *inquiry) yours(step, command string) {
+	in.Steps = append(in.Steps, &vaultpb.IncidentStep{Step: step, State: Yours, Command: command})
+}
+
+// noteTrust notes the rules and providers that trust the key. The key of an external CA may be stored here as an ordinary one.
+func (in *inquiry) noteTrust(ctx context.Context) {
+	trusted, err := in.cluster.ListTrusted(ctx, &vaultpb.ListTrustedRequest{Key: in.key.GetName()})
+	in.missing("the trusted authorities and providers", err)
+	for _, a := range trusted.GetItems() {
+		if a.GetProvider() != nil {
+			in.noteProvider(a.GetName())
+		} else {
+			in.noteRule(a.GetName())
+		}
+	}
+}
+
+// fingerprints returns those of the imported and the exported versions, in hex.
+func (in *inquiry) fingerprints(ctx context.Context) map[string]bool {
+	keys := map[string]bool{}
+	for _, v := range in.key.GetVersions() {
+		if v.GetOrigin() != "imported" && v.GetExportedAt() == nil {
+			continue
+		}
+		reply, err := in.keys.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: in.key.GetName(), Version: v.GetVersion()})
+		block, _ := pem.Decode([]byte(reply.GetPem()))
+		if err == nil && block == nil {
+			err = errors.New("the answer is not in PEM")
+		}
+		if !in.missing(fmt.Sprintf("the public key of version %d", v.GetVersion()), err) {
+			keys[fmt.Sprintf("%x", sha256.Sum256(block.Bytes))] = true
+		}
+	}
+	return keys
+}
+
+// noteHolders notes the clients of this cluster whose certificates are for one of the keys.
+func (in *inquiry) noteHolders(ctx context.Context, keys map[string]bool) {
+	all, err := in.Certificates(ctx)
+	in.missing("the list of certificates", err)
+	noted := map[string]bool{}
+	for _, c := range all {
+		if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
+			noted[holder] = true
+			in.yours("shut out", "conclave pki revoke "+holder+" --reason TEXT   # the thief may have renewed its certificate, or made tokens")
+		}
+	}
+}
+
+// maxImpersonated people are named for one provider; the others are counted.
+const maxImpersonated = 10
+
+// noteSessions notes the people whose logins a provider signed with one of the keys. It sees only the sessions that the cluster still has.
+func (in *inquiry) noteSessions(ctx context.Context, keys map[string]bool) {
+	all, err := in.Tokens(ctx)
+	in.missing("the list of tokens", err)
+	people := map[string][]string{} // by provider
+	for _, t := range all {
+		if provider, _, _ := strings.Cut(t.GetName(), "/"); keys[t.GetProviderKeySha256()] {
+			people[provider] = append(people[provider], t.GetName())
+		}
+	}
+	for _, provider := range slices.Sorted(maps.Keys(people)) {
+		names := slices.Compact(slices.Sorted(slices.Values(people[provider])))
+		if more := len(names) - maxImpersonated; more > 0 {
+			names = append(names[:maxImpersonated], fmt.Sprintf("and %d more", more))
+		}
+		if in.key.GetPublicOnly() {
+			in.yours("shut out", "conclave provider remove "+provider+"   # until it has withdrawn this key")
+		} else {
+			in.yours("admit", "have the provider "+provider+" sign with a new key: once the theft is recorded, this one logs nobody in")
+		}
+		in.yours("review", "conclave log list --actor NAME   # grants and second factors stay that a thief made as "+strings.Join(names, ", "))
+	}
+}
+
+func (in *inquiry) noteRule(name string) {
+	if in.key.GetPublicOnly() { // anybody can report a public key, so that shuts nobody out
+		in.yours("shut out", "conclave pki distrust "+name+
+			"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
+	} else {
+		in.yours("admit", "give the clients of the rule "+name+" other certificates: once the theft is recorded, it refuses all below this key")
+	}
+}
+
+func (in *inquiry) noteProvider(name string) {
+	in.yours("shut out", "conclave provider remove "+name+"   # or give it another --ca")
+}
