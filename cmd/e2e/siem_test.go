@@ -211,7 +211,8 @@ func TestAlerts(t *testing.T) {
 			if err := json.Unmarshal([]byte(o.out), &doc); err != nil {
 				return errors.New(o.String())
 			}
-			raised := len(doc.Alerts) > 0                                                                                         // notices are apart, and leave the exit code alone
+			// Notices are listed apart, and leave the exit code alone.
+			raised := len(doc.Alerts) > 0
 			doc.Alerts = slices.DeleteFunc(doc.Alerts, func(a struct{ Name, Node string }) bool { return a.Name == "disk-full" }) // of the machine that tests
 			if fmt.Sprint(doc.Alerts) != want || (o.code == 11) != raised || o.code != 0 && o.code != 11 {
 				return errors.New(o.String())

@@ -92,7 +92,8 @@ func staysSealed(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) string {
 }
 
 func outOfService(n *vaultpb.NodeStatus) bool {
-	return slices.Contains([]string{fsm.StandingDraining.String(), fsm.StandingDrained.String(), fsm.StandingRemoving.String()}, n.GetStanding())
+	out := []string{fsm.StandingDraining.String(), fsm.StandingDrained.String(), fsm.StandingRemoving.String()}
+	return slices.Contains(out, n.GetStanding())
 }
 
 // keepersOf returns the nodes that hold a node's restart key and can return it.

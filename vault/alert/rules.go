@@ -169,7 +169,8 @@ var Rules = []Rule{
 		}},
 	{Name: "issuers-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "what they issue ends early, and then they issue nothing", Next: "conclave ca list",
 		what: func(f Facts) string {
-			return count(fsm.IssuersOf(f.State).CountEnding(f.Now.Add(keysWithin)), "certificate authority needs", "certificate authorities need", "the next certificate")
+			return count(fsm.IssuersOf(f.State).CountEnding(f.Now.Add(keysWithin)),
+				"certificate authority needs", "certificate authorities need", "the next certificate")
 		}},
 	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
 		what: func(f Facts) string {
@@ -180,7 +181,8 @@ var Rules = []Rule{
 			dates := f.State.Schedule()
 			return count(dates.Count(f.Now.Add(-time.Hour), fsm.DueRotate)+dates.CountWorn(maxDates), "rotation is", "rotations are", "overdue")
 		}},
-	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial, Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
+	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial,
+		Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
 		read: func(f *Facts) {
 			f.DrillsOverdue = those(f.State.Ceremonies().Drills(), func(d fsm.Drill) bool { return d.Overdue(f.Now) })
 		},
@@ -429,7 +431,8 @@ func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool
 		}
 	}
 	slices.SortFunc(all, func(a, b Alert) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Since, b.Since), cmp.Compare(a.What, b.What))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node),
+			cmp.Compare(a.Since, b.Since), cmp.Compare(a.What, b.What))
 	})
 	all = slices.CompactFunc(all, func(a, b Alert) bool { return a.Name == b.Name && a.Node == b.Node })
 	if len(silent) == 0 {

@@ -135,6 +135,7 @@ func TestASurvivorGoesOn(t *testing.T) {
 		if _, err := n3.vault.Crypto.Sign(w.ctx(), w.admin, "card", 0, message(1)); !errors.Is(err, guard.ErrKeyState) || !strings.Contains(err.Error(), "conclave key release card") {
 			t.Errorf("a held key: %v", err)
 		}
+		w.awaitAlert(n3, "keys-held")
 		_, err = n3.vault.Control.Order(w.ctx(), w.admin, request(), fsm.ReleaseKeys{Name: "card"})
 		w.must(err)
 		if !w.signs(n3, "card") || w.signs(n3, "pay") {

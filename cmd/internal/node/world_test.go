@@ -55,6 +55,8 @@ type world struct {
 	places  map[fsm.NodeID]string // datacenters; "dc1" where none is given
 	witness fsm.NodeID
 
+	webhooks map[fsm.NodeID][]config.Webhook
+
 	persistent, peers bool // the setting seal; else it is ceremony
 	dev               bool // the cluster is marked so: its classes take keys without hardware
 	tune              func(*cluster.Config)
@@ -142,7 +144,7 @@ func (w *world) config(id fsm.NodeID) config.Config {
 	return config.Config{
 		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal, Network: "lan",
 		API: config.Endpoint{Bind: name + ":2", Advertise: name + ":2"}, Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
-		Backup: w.backups[id], Archive: w.archive[id],
+		Backup: w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
 }
 
