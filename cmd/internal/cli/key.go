@@ -217,7 +217,8 @@ func keyList(e *Env) *cobra.Command {
 	}
 	listFilter(e, c, query)
 	listflag.Var(c.Flags(), &query.Contains, "contains", "only names with all of these parts, in small letters or capitals")
-	c.Flags().Var(period{&query.DueWithin}, "due-within", "only keys that are rotated, activated, end or are destroyed so soon, for example 30d")
+	c.Flags().Var(period{&query.DueWithin}, "due-within",
+		"only keys that are rotated, activated, end or are destroyed so soon, for example 30d")
 	pages.flags(c)
 	return c
 }
