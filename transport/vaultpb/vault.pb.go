@@ -5978,7 +5978,7 @@ func (x *StatusReply) GetAlerts() []*Alert {
 type Alert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // such as node-alone; the manual's page on alerts lists them
-	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // critical or warning
+	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // critical, warning or notice; only a call with the metadata conclave-notices gets notices
 	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`         // that it is about; empty: the cluster
 	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`       // when it was raised; absent: not known
 	What          string                 `protobuf:"bytes,5,opt,name=what,proto3" json:"what,omitempty"`         // is wrong
