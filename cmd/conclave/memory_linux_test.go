@@ -85,7 +85,8 @@ func repeated(t *testing.T, head, item string, n int, tail string) (dir string) 
 
 const (
 	refusalMiB = 320  // for a refusal
-	largestMiB = 1024 // for a file at its limit
+	largestMiB = 704  // for a file at its limit
+	resultsMiB = 1024 // for a results file at its limit
 )
 
 func TestOversizedInputIsRefusedUnderAMemoryCap(t *testing.T) {
@@ -153,7 +154,7 @@ func TestInputAtItsLimitIsReadUnderAMemoryCap(t *testing.T) {
 	}
 }
 
-// Each file is valid up to its last item, so the error shows that all of it was read.
+// Each error comes from a check that runs after the whole file is decoded.
 func TestTheMostValuesFitUnderAMemoryCap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("parses files of up to 1 GiB")
@@ -173,9 +174,11 @@ func TestTheMostValuesFitUnderAMemoryCap(t *testing.T) {
 		"export":       {apply, "keys:\n", exported, (32<<20)/(len(exported)+2) - 1, last, "(last)"},
 		"most keys":    {apply, "keys:\n", "- name: k%06d\n  algorithm: ed25519\n  class: low\n", 499_999, last, "(last)"},
 		"most values":  {apply, `{"keys":[`, `{"name":"a","users":["","",""]},`, 499_990, "{}]}", "key 1"},
+		"largest tree": {apply, "keys:\n", "- users:\n" + strings.Repeat("  - abcdefghijk\n", 996), 1999, "", "key 1"},
 		"largest job":  {resume, job, chosen, 1_999_999, endOfJob, "no action"},
 		"most results": {resume, job + endOfJob, result, 16<<10 - 1, "", "no action"},
 	} {
-		t.Run(name, func(t *testing.T) { capped(t, repeated(t, c.head, c.item, c.n, c.tail), largestMiB, c.line, c.want) })
+		mib := map[string]int{apply: largestMiB, resume: resultsMiB}[c.line]
+		t.Run(name, func(t *testing.T) { capped(t, repeated(t, c.head, c.item, c.n, c.tail), mib, c.line, c.want) })
 	}
 }

@@ -135,7 +135,7 @@ const maxManifest = 32 << 20
 
 // parseManifest is strict: a misspelt or empty field must not pass for one that was left out.
 func parseManifest(text []byte) (m manifest, err error) {
-	err = yamlfile.Decode(text, &m, yamlfile.Options{})
+	err = yamlfile.DecodeList(text, "keys", &m, func(m *manifest) *[]keySpec { return &m.Keys })
 	if err != nil && !errors.Is(err, yamlfile.ErrDocuments) {
 		return m, err
 	}

@@ -39,6 +39,10 @@ func Decode[T any](file []byte, into *T, opt Options) error {
 	if err != nil || top == nil {
 		return err
 	}
+	return decodeTree(top, into, opt)
+}
+
+func decodeTree[T any](top *yaml.Node, into *T, opt Options) error {
 	c := checker{Options: opt, seen: map[visit]bool{}, structs: map[reflect.Type]map[string]reflect.Type{}}
 	if c.check(top, reflect.TypeFor[T](), "the file"); len(c.problems) > 0 {
 		return errors.Join(c.problems...)

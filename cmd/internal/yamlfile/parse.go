@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
-// maxValues bounds memory: each name and value takes about 200 bytes, however short it is. 100,000 keys have about 3 million.
-const maxValues = 4_000_000
+// maxValues bounds memory: each name and value takes about 200 bytes, however short it is. DecodeList reads longer lists in parts.
+const maxValues = 2_000_000
 
 // maxExpanded bounds the text of a file in which every alias is written out.
 const maxExpanded = 64 << 20
@@ -55,20 +55,20 @@ func Parse(file []byte) (*yaml.Node, error) {
 	}
 	for _, top := range doc.Content {
 		if top.ShortTag() != nullTag {
-			return top, new(expansion).add(top)
+			return top, (&expansion{most: maxValues}).add(top)
 		}
 	}
 	return nil, nil
 }
 
 // expansion measures a tree as if its aliases were written out. It stops at the limits, so its work is bounded too.
-type expansion struct{ values, bytes, depth int }
+type expansion struct{ most, values, bytes, depth int }
 
 func (e *expansion) add(n *yaml.Node) error {
 	const maxDepth = 20_000 // above the parser's own limit, so only an alias inside its own anchor reaches it
 	n = cmp.Or(n.Alias, n)
 	e.values, e.bytes, e.depth = e.values+1, e.bytes+len(n.Value), e.depth+1
-	if e.values > maxValues || e.bytes > maxExpanded || e.depth > maxDepth {
+	if e.values > e.most || e.bytes > maxExpanded || e.depth > maxDepth {
 		return fmt.Errorf("line %d: the file is too large with its aliases written out; split it", n.Line)
 	}
 	for _, child := range n.Content {
