@@ -102,7 +102,9 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 	}}
 	for pattern, show := range map[string]page{
 		"GET {$}": clusterPage, "GET keys": keysPage, "GET key": keyPage, "GET change": changePage, "POST change": change,
-		"GET incident": incidentPage, "GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
+		"GET incident": incidentPage,
+
+		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,
 	} {
 		c.handle(pattern, show)
