@@ -63,7 +63,10 @@ func publicKeyOf(file []byte) ([]byte, error) {
 			if key, err := x509.ParsePKCS1PublicKey(file); err == nil {
 				return x509.MarshalPKIXPublicKey(key)
 			}
-			return nil, textfile.Missing("public key", file, ": it is neither PEM, nor DER, nor a line of OpenSSH")
+			if format := textfile.Format(file); format != "" {
+				return nil, errors.New("the file holds " + format)
+			}
+			return nil, errors.New("it is neither PEM, nor DER, nor a line of OpenSSH")
 		case len(keyLine.FindAll(text, 2)) > 1: // the library takes the first line that it can read
 			return nil, errSeveralKeys
 		}
