@@ -159,3 +159,23 @@ func TestARestrictionInAnotherCaseWaitsForAnOfflineLease(t *testing.T) {
 		t.Error("a lockdown in another case waits for no offline lease")
 	}
 }
+
+func TestALevel1LockdownNamesTheOtherCaseAndEachCanBeLifted(t *testing.T) {
+	s := levelStages(t)[1]
+	users := func(name string) fsm.Label { return fsm.Label{Name: fsm.UsersLabel, Value: name} }
+	labels := []fsm.Label{{Name: "team", Value: "user/pay"}, users("sso/Kim")}
+	if got := s.m.State().NormalLabels(labels); !reflect.DeepEqual(got, labels) {
+		t.Errorf("the labels became %v", got)
+	}
+	s.must(fsm.CreateKey{Name: "k", ID: fsm.KeyID(uuid("k")), Algorithm: "aes-256-gcm", Material: material(1), Labels: labels})
+	if missed := s.m.State().MissedBy(fsm.Selector{Label: users("sso/kim")}); len(missed["--label users=sso/Kim"]) != 1 {
+		t.Errorf("missed %v", missed)
+	}
+	s.must(fsm.UpdateKey{Name: "k", Owner: new(fsm.Actor("spiffe://" + clusterID + "/bob"))})
+	lift := fsm.LiftLockdown{Selector: fsm.Selector{Owner: "/bob"}}
+	s.must(fsm.StartLockdown{Selector: lift.Selector, Reason: "left"})
+	s.must(fsm.RaiseFeatureLevel{Level: 2, Nodes: s.levels(2)})
+	if got := s.m.State().Normalise(lift); !reflect.DeepEqual(got, lift) {
+		t.Errorf("at level 2 the lockdown of /bob is lifted as %+v", got)
+	}
+}
