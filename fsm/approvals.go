@@ -160,7 +160,7 @@ func (as Approvals) members(a Approval, instead *Group) (all []Member) {
 func (as Approvals) living(a Approval, instead *Group) (all []Who) {
 	valid := map[string]bool{}
 	for _, c := range as.state.certificates.Values() {
-		if c.Token == nil && c.valid(as.state.now) && !Stolen(as.state, c.Key) {
+		if c.Token == nil && c.valid(as.state.now) && !as.state.Compromises().Stolen(c.Key) {
 			valid[c.origin()] = true
 		}
 	}
@@ -193,7 +193,7 @@ func (as Approvals) recorded(who Actor, serial string, key Fingerprint) (Member,
 		return Member{Who: WhoOf(who)}, known && who == ActorOf(as.state.cluster.ID, RoleCustodian, string(name))
 	}
 	c := as.state.CertificateRecord(serial)
-	if c == nil || c.Token != nil || c.Key != key || !c.valid(as.state.now) || Stolen(as.state, key) || who != ActorOf(as.state.cluster.ID, c.Role, c.Name) {
+	if c == nil || c.Token != nil || c.Key != key || !c.valid(as.state.now) || as.state.Compromises().Stolen(key) || who != ActorOf(as.state.cluster.ID, c.Role, c.Name) {
 		return Member{}, false
 	}
 	return Member{WhoOf(who), c.origin()}, true

@@ -45,7 +45,7 @@ type ReplaceAuthority struct {
 
 // by: a node makes an authority where there is none. To replace one takes an administrator.
 func (ReplaceAuthority) by(s *State, from NodeID) bool {
-	return s.cluster.Authority.Missing() && enrolled(s, from)
+	return s.cluster.Authority.Missing() && s.enrolled(from)
 }
 
 // apply: certificates are not parsed here, see InitCluster.
@@ -120,7 +120,7 @@ func (c CertifyNode) apply(x *execution) error {
 	n.Certificate = c.Certificate
 	x.state.nodes.Set(n.ID, &n)
 	detail := fmt.Sprintf("certificate=sha256:%x", sha256.Sum256(c.Certificate))
-	if enrolled(x.state, n.ID) { // one that merely joined may say what it likes of itself
+	if x.state.enrolled(n.ID) { // one that merely joined may say what it likes of itself
 		detail += certifiedKey + base64.StdEncoding.EncodeToString(n.IdentityKey)
 	}
 	x.emit(Event{Subject: nodeSubject(n.ID), Detail: detail})
@@ -149,7 +149,7 @@ func (e Event) StolenNode() (NodeID, bool) {
 }
 
 // enrolled: a member that the custodians have put into the roster in force; before there is one, any.
-func enrolled(s *State, id NodeID) bool {
+func (s *State) enrolled(id NodeID) bool {
 	r, convened := s.Roster()
 	if !convened {
 		_, member := s.Node(id)
@@ -159,7 +159,7 @@ func enrolled(s *State, id NodeID) bool {
 }
 
 // usesKeys: a member that may have used keys: no witness, and none that has only joined. One that is leaving still reports what it did.
-func usesKeys(s *State, id NodeID) bool {
+func (s *State) usesKeys(id NodeID) bool {
 	n, member := s.Node(id)
-	return member && !n.Witness && !Guest(s, n)
+	return member && !n.Witness && !s.IsGuest(n)
 }

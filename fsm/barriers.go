@@ -32,7 +32,7 @@ func (b Barriers) Pending() []PendingBarrier {
 // Done reports whether the restriction at an index is in force everywhere: true for every index up to Applied that is
 // not pending, so also for entries that restricted nothing.
 func (b Barriers) Done(index uint64) bool {
-	return b.LeasesOver(index) && len(GracesOf(b.state).Holding(index)) == 0
+	return b.LeasesOver(index) && len(b.state.Graces().Holding(index)) == 0
 }
 
 // LeasesOver is Done for all but decryptions without a quorum: no node acts against the restriction under a serving lease.
@@ -45,7 +45,7 @@ func (b Barriers) LeasesOver(index uint64) bool {
 // is not pending, or if graces hold it: their holders must have applied it, and a fence does not say so.
 func (b Barriers) Key(index uint64) string {
 	pending, _ := deref(b.state.barriers.Get(index))
-	if _, isKey := cutKey(pending.Subject); isKey && !pending.Wide && len(GracesOf(b.state).Holding(index)) == 0 {
+	if _, isKey := cutKey(pending.Subject); isKey && !pending.Wide && len(b.state.Graces().Holding(index)) == 0 {
 		return pending.Subject
 	}
 	return ""
@@ -167,7 +167,7 @@ func (c CompleteBarrier) apply(x *execution) error {
 		return nil
 	}
 	for _, h := range c.Heard {
-		if g := GracesOf(x.state).Of(h.Node, h.Boot); g != nil {
+		if g := x.state.Graces().Of(h.Node, h.Boot); g != nil {
 			g.advance(x, b.Index)
 		}
 	}
@@ -208,7 +208,7 @@ func (b PendingBarrier) settleKey(x *execution, waited []NodeID) KeyID {
 	if !ok {
 		panic(fmt.Sprintf("fsm: index %d: the barrier of %d names the key %q, which is not there", x.index, b.Index, name))
 	}
-	if k.Barrier.Index == b.Index && len(GracesOf(x.state).HoldingKey(name)) == 0 {
+	if k.Barrier.Index == b.Index && len(x.state.Graces().HoldingKey(name)) == 0 {
 		k.Barrier = Barrier{State: BarrierDone, Index: b.Index, Waited: waited}
 		k.Revision = x.index
 		x.state.setKey(k)

@@ -27,7 +27,7 @@ func (s *State) Unbound(serial string) bool {
 	return c != nil && c.Key == Fingerprint{}
 }
 
-func (BindCertificate) by(s *State, from NodeID) bool { return enrolled(s, from) }
+func (BindCertificate) by(s *State, from NodeID) bool { return s.enrolled(from) }
 
 // apply also binds a revoked certificate, so that its holder is told of the revocation.
 func (c BindCertificate) apply(x *execution) error {

@@ -61,20 +61,20 @@ func (x *execution) newCeremony(id CeremonyID, purpose Purpose, by Actor, nonce 
 		return Ceremony{}, refuse(CodeLimit, "%d ceremonies are open: end one, or wait an hour until their time is over", open)
 	}
 	return Ceremony{
-		ID: id, Purpose: purpose, StartedBy: by, StartedAt: x.state.now, StartedIndex: x.index, ExpiresAt: x.state.now.Add(life), Nonce: nonce, Setting: settingOf(x.state),
+		ID: id, Purpose: purpose, StartedBy: by, StartedAt: x.state.now, StartedIndex: x.index, ExpiresAt: x.state.now.Add(life), Nonce: nonce, Setting: x.state.setting(),
 	}, nil
 }
 
-func settingOf(now *State) Setting {
-	s := Setting{Roster: uint32(len(now.rosters)), Before: Head(now.Tree())}
-	if now.master != nil {
-		s.Check = now.master.Check
+func (s *State) setting() Setting {
+	setting := Setting{Roster: uint32(len(s.rosters)), Before: Head(s.Tree())}
+	if s.master != nil {
+		setting.Check = s.master.Check
 	}
-	for _, n := range now.nodes.Values() {
+	for _, n := range s.nodes.Values() {
 		d := n.Device
-		s.Nodes = append(s.Nodes, Node{ID: n.ID, Datacenter: n.Datacenter, Device: Device{HSM: d.HSM, Library: d.Library, HardwareSafe: d.HardwareSafe, Software: d.Software}})
+		setting.Nodes = append(setting.Nodes, Node{ID: n.ID, Datacenter: n.Datacenter, Device: Device{HSM: d.HSM, Library: d.Library, HardwareSafe: d.HardwareSafe, Software: d.Software}})
 	}
-	return s
+	return setting
 }
 
 // closeMinutes notes where the log stands after the entry that ended a ceremony, with all that followed from its end.
@@ -196,7 +196,7 @@ func (c AbortCeremony) purpose(s *State) Purpose {
 	named, _ := s.Ceremonies().Get(c.Ceremony)
 	return named.Purpose
 }
-func (c AbortCeremony) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
+func (c AbortCeremony) by(s *State, from NodeID) bool { return s.deals(from, c.Ceremony) }
 
 func (c AbortCeremony) apply(x *execution) error {
 	if strings.TrimSpace(c.Reason) == "" {

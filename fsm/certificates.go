@@ -73,7 +73,7 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 	if err := c.checkHolder(x); err != nil {
 		return err
 	}
-	if Stolen(x.state, c.Certificate.Key) || token != nil && Stolen(x.state, token.ClientKey) {
+	if x.state.Compromises().Stolen(c.Certificate.Key) || token != nil && x.state.Compromises().Stolen(token.ClientKey) {
 		return refuse(CodeState, "the client's key is recorded as compromised here: make another key")
 	}
 	// A certificate counts from when it is recorded, and an administrator's is recorded whatever the time in its request. So one that begins later would last longer than approvers read.
@@ -299,7 +299,7 @@ func (c RevokeCertificates) named(x *execution) ([]Certificate, error) {
 	if c.Serial == "" && (c.Role == "" || c.Name == "") {
 		return nil, invalid("certificates are named by role and name, or by serial")
 	}
-	if err := mayTouch(x, c.Serial); err != nil {
+	if err := x.mayTouch(c.Serial); err != nil {
 		return nil, err
 	}
 	var named []Certificate

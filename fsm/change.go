@@ -37,7 +37,7 @@ type ChangeKey struct {
 
 func (c ChangeKey) key() KeyName { return c.Name }
 func (c ChangeKey) by(s *State, from NodeID) bool {
-	return c.Name.Own() && c.Name != s.cluster.Authority.Key && enrolled(s, from)
+	return c.Name.Own() && c.Name != s.cluster.Authority.Key && s.enrolled(from)
 }
 func (c ChangeKey) dated() bool { return c.Action == ActionDestroy }
 

@@ -331,7 +331,7 @@ func (r *ChangeRequest) end(x *execution, how, reason string) {
 }
 
 // endRequestsOf ends the open requests of foreign clients that are shut out. A thief can pose as any number of them, and so take the places of all requests.
-func endRequestsOf(x *execution, shutOut func(name string) bool, why string) {
+func (x *execution) endRequestsOf(shutOut func(name string) bool, why string) {
 	for _, r := range x.state.Approvals().Requests() {
 		if r.Open(x.state.now) && r.By.Role() == RoleForeign && shutOut(r.By.Name()) {
 			r.end(x, RequestOutdated, why)
@@ -410,7 +410,7 @@ func (c UseKey) requested() Command { return c }
 
 // basis: the request only names the template, and that says what the certificate permits. The issuer's address and chain go into it, too.
 func (c UseKey) basis(s *State) any {
-	is := IssuersOf(s).Of(c.Name)
+	is := s.Issuers().Of(c.Name)
 	chain, _ := is.Chain(c.Version)
 	return []any{is.URL, chain, slices.DeleteFunc(slices.Clone(is.Templates), func(t Template) bool { return !slices.Contains(c.Context, Label{TemplateContext, t.Name}) })}
 }

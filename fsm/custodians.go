@@ -88,7 +88,7 @@ func (c StartChange) check(x *execution, next Roster) error {
 	switch r := x.state.master.Rotation; {
 	case strings.TrimSpace(c.Reason) == "":
 		return invalid("new shares take a reason, for the other custodians and the minutes (--reason)")
-	case !enrolled(x.state, c.Dealer):
+	case !x.state.enrolled(c.Dealer):
 		return refuse(CodeConflict, "node %q is not in the roster, so it deals no shares: call another node", clip(string(c.Dealer)))
 	case c.Threshold == 1 && !x.state.cluster.Dev:
 		return invalid("with a threshold of 1 one custodian could open everything alone: it is at least 2")
@@ -116,7 +116,7 @@ type RecordConsent struct {
 	Refused   string        `cbor:"5,keyasint,omitempty"` // why the share is no good; then the signature does not count
 }
 
-func (c RecordConsent) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
+func (c RecordConsent) by(s *State, from NodeID) bool { return s.deals(from, c.Ceremony) }
 func (c RecordConsent) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply ends the phase with the last share that is needed. Entropy is drawn only for a new master.

@@ -16,7 +16,7 @@ func (s *State) Digest() [32]byte {
 		h := sha256.New()
 		h.Write(domain("state digest"))
 		var f frame
-		h.Write(f.of(headerKind, headerOf(s)))
+		h.Write(f.of(headerKind, s.header()))
 		for _, k := range kinds {
 			switch k.number {
 			case keyKind:

@@ -9,10 +9,31 @@
 // either: vault decides who may propose. What must hold whoever proposes is enforced here: the state tables of NIST SP 800-57,
 // names that are never reused, signatures of custodians, of approvers and of whoever issues a certificate, one-time tokens, request ids.
 //
+// The package is not split, because only Apply may change the state and a split would export the mutators. Readers use the
+// methods of State and its views (State.Classes, State.Access, State.Issuers and others). The files, by domain:
+//
+//	the machine            machine, execution, entry, result, errors, requests, actions, rights, level, levelneeds, limits
+//	time and ids           clock, time, uuid
+//	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration
+//	the lifecycle log      event, tree, floor, anchor
+//	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, import, export, revocation
+//	dates and destruction  schedule, duecommand, ending, erasure, tombstone
+//	classes                classes, classcommands, classorder, classvalid
+//	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
+//	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
+//	issuers                issuer, issued
+//	identities             identity, names, normalise, certificates, bind, token, foreign, session, factor, securitykey
+//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, words
+//	nodes                  nodes, capability, serving, authority, restart, view
+//	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master
+//	restore and migration  epoch, held, again, taint, migration
+//
 // Where a change goes
 //
 //	a command          a struct with its apply in the file of what it is about, and a row in actions.go: see Command. One about a key has key(), by which
 //	                   vault/policy knows whose it is, and opens a barrier (Key.openBarrier). Tests say what else it lacks
+//	a restriction      a command with the trait Restricts, and a replay method that says what a restore does with it: see again.go
+//	a key operation    a constant and a row in actions.go; vault/keyops lists the keys that support it
 //	a field            a line in the struct, with the next free number: log, snapshot and digest follow. Older releases refuse it, so it
 //	                   has the tag level:"2", as a new row of actions.go has the trait Level2: see levelneeds.go
 //	a kind of object   a field of State and a row of kinds, both in state.go

@@ -310,7 +310,7 @@ func (h *Hold) Holds(k *Key) bool {
 func (k *Key) heldByName() bool { return k.HeldAt > k.ReleasedAt && !k.Name.Own() }
 
 // firstHeldByName is the name of such a key; empty: there is none.
-func firstHeldByName(s *State) (name KeyName) {
+func (s *State) firstHeldByName() (name KeyName) {
 	s.keys.Scan(func(_ KeyName, k *Key) bool {
 		if k.heldByName() {
 			name = k.Name
@@ -360,14 +360,14 @@ func (h *Hold) keep(x *execution, was, is *Key) error {
 	switch {
 	case !h.Holds(was) || h.Holds(is):
 		return nil
-	case unwatched(x):
+	case x.unwatched():
 		return errNoAdministrator
 	}
 	return x.need("the key would be released", x.state.Approvals().Rule(DeedOf(ReleaseKeys{}).Approval))
 }
 
 // unwatched reports whether somebody acts by a grant while there is no administrator. He may have been dismissed in the entries that were lost.
-func unwatched(x *execution) bool {
+func (x *execution) unwatched() bool {
 	return x.entry.Actor.Role() != RoleAdministrator && x.state.AdministratorsUntil(x.state.now).IsZero()
 }
 
@@ -396,7 +396,7 @@ func (c ReleaseKeys) apply(x *execution) error {
 	default:
 		next = Hold{Index: next.Index, Since: next.Since, Named: true}
 	}
-	if x.state.cluster.Hold = &next; c.All && firstHeldByName(x.state) == "" {
+	if x.state.cluster.Hold = &next; c.All && x.state.firstHeldByName() == "" {
 		x.state.cluster.Hold = nil
 	}
 	x.restrict(subject) // who hears that it is done finds the keys usable on every node
@@ -417,10 +417,10 @@ func (c ReleaseKeys) check(x *execution) error {
 		return invalid("a release names one key, a class or a label, or is for all")
 	case h == nil:
 		return refuse(CodeConflict, "no key is held: there is nothing to release")
-	case unwatched(x):
+	case x.unwatched():
 		return errNoAdministrator
-	case h.Named && c.Name == "" && firstHeldByName(x.state) != "":
-		return refuse(CodeConflict, "only keys that could not be restricted again are held, such as %s: do what the log names (conclave log list --action key.hold), and release each by its name", firstHeldByName(x.state))
+	case h.Named && c.Name == "" && x.state.firstHeldByName() != "":
+		return refuse(CodeConflict, "only keys that could not be restricted again are held, such as %s: do what the log names (conclave log list --action key.hold), and release each by its name", x.state.firstHeldByName())
 	case slices.Contains(h.Classes, c.Class) || slices.Contains(h.Labels, c.Label):
 		return refuse(CodeConflict, "these keys are released already")
 	case c.Name == "" && !c.All && len(h.Classes)+len(h.Labels) >= maxReleases:

@@ -141,7 +141,7 @@ func (k Key) settleDestruction(x *execution, v KeyVersion) {
 		return
 	}
 	d := v.destruction()
-	for _, g := range GracesOf(x.state).HoldingKey(k.Name) { // a node that has left, and may still decrypt with it
+	for _, g := range x.state.Graces().HoldingKey(k.Name) { // a node that has left, and may still decrypt with it
 		if !v.erasedBy(g.Node) && !slices.Contains(d.Except, g.Node) {
 			d.Except = append(slices.Clip(d.Except), g.Node)
 		}

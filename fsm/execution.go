@@ -43,7 +43,7 @@ func (x *execution) run() Result {
 	}
 	defer x.closeMinutes()
 	x.expire()
-	watch := watchGraces(x)
+	watch := x.watchGraces()
 	err := x.entry.Command.apply(x)
 	if errors.Is(err, errUnapproved) {
 		err = x.approved()

@@ -47,7 +47,7 @@ func (c ExportKey) apply(x *execution) error {
 	if p := x.state.Permit(OpExport, &k, v, ""); !p.Allowed {
 		return refuse(p.Code, "key %s version %d: %s", k.Name, v.Version, p.Message)
 	}
-	if isTainted(x.state, c.Recipient[:]) { // also as a partner's key: a false report costs the recipient a new key pair, and a true one saves ours
+	if x.state.Compromises().isTainted(c.Recipient[:]) { // also as a partner's key: a false report costs the recipient a new key pair, and a true one saves ours
 		return refuse(CodeState, "the recipient's key is recorded as compromised here, so its thief could open the export: ask the recipient for another one")
 	}
 	if err := x.demandAll(k.Class, append(x.state.Concerned(c).Also, OpExport)); err != nil {

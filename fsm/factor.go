@@ -46,7 +46,7 @@ func (f *Factor) show(x *execution) {
 }
 
 // enrolling returns a copy of the caller's record, for another device. Who has one shows it, or a thief of his credential would add his own.
-func enrolling(x *execution) (Factor, error) {
+func (x *execution) enrolling() (Factor, error) {
 	who, factors := x.entry.Actor, x.state.Factors()
 	by, _ := x.state.Certificate(x.entry.Credential)
 	switch was := factors.Of(who); {
@@ -108,7 +108,7 @@ func (c EnrolFactor) apply(x *execution) error {
 	if was := x.state.Factors().Of(who); was != nil && was.Step != 0 {
 		return refuse(CodeExists, "you have a second factor; if its device is lost, ask for a reset: conclave factor reset %s", WhoOf(who))
 	}
-	f, err := enrolling(x)
+	f, err := x.enrolling()
 	if err := cmp.Or(err, validSize("the sealed secret", c.Sealed, 1, maxSealedFactor)); err != nil {
 		return err
 	}

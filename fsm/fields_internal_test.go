@@ -74,7 +74,7 @@ func TestSnapshotsHaveEveryFieldOfTheState(t *testing.T) {
 		s := newState()
 		some(reflect.ValueOf(s).Elem().Field(i))
 		if bytes.Equal(written(s), empty) {
-			t.Errorf("%s is in no snapshot: it needs a place in header and headerOf, or follows from the rest and stands among the derived here", f.Name)
+			t.Errorf("%s is in no snapshot: it needs a place in header and State.header, or follows from the rest and stands among the derived here", f.Name)
 		}
 	}
 }

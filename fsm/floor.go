@@ -40,7 +40,7 @@ type RaiseFloor struct {
 }
 
 // ReceiptsNeeded is a majority of the custodians' roster, and at least two unless the cluster has one member. So no single node makes another one drop an event.
-func ReceiptsNeeded(s *State) int {
+func (s *State) ReceiptsNeeded() int {
 	roster, _ := s.Roster()
 	return max(len(roster.Nodes)/2+1, min(2, s.nodes.Len()))
 }
@@ -90,7 +90,7 @@ func (c RaiseFloor) apply(x *execution) error {
 		}
 		next.Archives, names = append(next.Archives, r.Node), append(names, string(r.Node))
 	}
-	if need := ReceiptsNeeded(x.state); len(c.Receipts) < need {
+	if need := x.state.ReceiptsNeeded(); len(c.Receipts) < need {
 		return refuse(CodeDenied, "events leave the nodes when %d archives have them, and this is the word of %d", need, len(c.Receipts))
 	}
 	x.state.cluster.Floor = next

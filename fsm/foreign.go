@@ -317,7 +317,7 @@ func (c DistrustAuthority) apply(x *execution) error {
 	x.state.foreign.Delete(a.Name)
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
 	x.endSessions(a.Name, "", "its provider was removed")
-	endRequestsOf(x, func(who string) bool { return strings.HasPrefix(who, a.Name+"/") }, "the requester's authority is no longer trusted")
+	x.endRequestsOf(func(who string) bool { return strings.HasPrefix(who, a.Name+"/") }, "the requester's authority is no longer trusted")
 	return nil
 }
 
@@ -393,7 +393,7 @@ func (c DenyForeign) apply(x *execution) error {
 		a.Denied = append(slices.Clip(a.Denied), Denial{Serial: c.Serial, Identity: name, Reason: c.Reason, Index: x.index, At: x.state.now})
 		if told("accepted", "denied", name); name != "" {
 			x.endSessions(a.Name, name, "its holder was denied")
-			endRequestsOf(x, func(who string) bool { return x.state.cluster.sameForeign(who, a.Name+"/"+name) }, "the requester was denied")
+			x.endRequestsOf(func(who string) bool { return x.state.cluster.sameForeign(who, a.Name+"/"+name) }, "the requester was denied")
 		}
 	}
 	x.state.foreign.Set(a.Name, &a)

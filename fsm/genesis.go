@@ -83,8 +83,8 @@ func (r Roster) checkFirst(x *execution) error {
 	case r.Threshold < 2 && !x.state.cluster.Dev:
 		// With a threshold of 1 every share is the secret itself: no knowledge is split.
 		return invalid("with a threshold of %d one custodian could open everything alone: it is at least 2", r.Threshold)
-	case len(r.Nodes) != len(Eligible(x.state)):
-		return refuse(CodeConflict, "the roster has %d nodes and the cluster %d: read the nodes again", len(r.Nodes), len(Eligible(x.state)))
+	case len(r.Nodes) != len(x.state.Eligible()):
+		return refuse(CodeConflict, "the roster has %d nodes and the cluster %d: read the nodes again", len(r.Nodes), len(x.state.Eligible()))
 	}
 	return cmp.Or(r.membersOnly(x), r.independent())
 }
@@ -157,7 +157,7 @@ type RecordReveal struct {
 	Boot string `cbor:"5,keyasint,omitempty"`
 }
 
-func (c RecordReveal) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
+func (c RecordReveal) by(s *State, from NodeID) bool { return s.deals(from, c.Ceremony) }
 func (c RecordReveal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply is the dealing node's word; a value that does not match its commitment ends the ceremony, because what was
@@ -212,7 +212,7 @@ type PublishDeal struct {
 	Boot     string     `cbor:"3,keyasint,omitempty"` // must be the ceremony's DealerBoot
 }
 
-func (c PublishDeal) by(s *State, from NodeID) bool { return deals(s, from, c.Ceremony) }
+func (c PublishDeal) by(s *State, from NodeID) bool { return s.deals(from, c.Ceremony) }
 func (c PublishDeal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 func (c PublishDeal) apply(x *execution) error {

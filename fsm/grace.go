@@ -58,8 +58,8 @@ func (g *Grace) holds(b *heldBarrier) bool {
 // Graces answers who may decrypt without a quorum, and what waits for them. What it returns must not be modified.
 type Graces struct{ state *State }
 
-// GracesOf a state.
-func GracesOf(s *State) Graces { return Graces{s} }
+// Graces returns the view of the offline decryption leases.
+func (s *State) Graces() Graces { return Graces{s} }
 
 // All lists them by node.
 func (gs Graces) All() []*Grace { return gs.state.graces.Values() }
@@ -176,7 +176,7 @@ type TakeGrace struct {
 func (c TakeGrace) by(_ *State, from NodeID) bool { return c.Node == from }
 
 func (c TakeGrace) apply(x *execution) error {
-	gs := GracesOf(x.state)
+	gs := x.state.Graces()
 	if err := cmp.Or(validText("the boot id", c.Boot, maxShort), validText("the place", c.Place, maxShort)); err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ type EndGrace struct {
 func (c EndGrace) by(_ *State, from NodeID) bool { return c.Node == from }
 
 func (c EndGrace) apply(x *execution) error {
-	if g := GracesOf(x.state).Of(c.Node, c.Boot); g != nil {
+	if g := x.state.Graces().Of(c.Node, c.Boot); g != nil {
 		g.replace(x, nil)
 	}
 	return nil
@@ -232,7 +232,7 @@ type AgeGrace struct {
 }
 
 func (c AgeGrace) apply(x *execution) error {
-	g := GracesOf(x.state).Of(c.Node, c.Boot)
+	g := x.state.Graces().Of(c.Node, c.Boot)
 	switch {
 	case c.Passed <= 0:
 		return invalid("no time has passed")
@@ -256,7 +256,7 @@ type Holder struct {
 
 // advance notes that the holder has applied an index, and returns the grace after that. It ends if the holder knows that it has no use for it.
 func (g *Grace) advance(x *execution, applied uint64) *Grace {
-	gs, next := GracesOf(x.state), *g
+	gs, next := x.state.Graces(), *g
 	next.Applied = max(g.Applied, applied)
 	_, offered := gs.Offered()
 	holds := next.Applied < x.state.cluster.HeldForgotten
@@ -274,7 +274,7 @@ func (g *Grace) advance(x *execution, applied uint64) *Grace {
 
 // replace puts another grace in the place of g, or none, and completes the restrictions that waited for it alone.
 func (g *Grace) replace(x *execution, next *Grace) {
-	gs := GracesOf(x.state)
+	gs := x.state.Graces()
 	floor := gs.floor()
 	if x.state.graces.Delete(graceID(g.Node, g.Boot)); next != nil {
 		x.state.graces.Set(graceID(g.Node, g.Boot), next)
@@ -308,7 +308,7 @@ func (b heldBarrier) wait(x *execution, waited []NodeID) {
 	x.state.held.Set(b.Index, &b)
 	var nodes []NodeID
 	var until Time
-	for _, g := range GracesOf(x.state).holding(&b) {
+	for _, g := range x.state.Graces().holding(&b) {
 		nodes, until = append(nodes, g.Node), max(until, g.Until())
 	}
 	x.emit(Event{Action: "barrier.held", Subject: b.Subject, Detail: fmt.Sprintf("restriction=%d may_decrypt=%s until=%s", b.Index, joined(slices.Compact(nodes)), stamp(until))})

@@ -21,7 +21,7 @@ func (d *dialect) graceCommand(verb string) fsm.Command {
 		return fsm.EndGrace{Node: node, Boot: boot}
 	case "age": // age NODE passed=1h [revision=N] [boot=B]
 		c := fsm.AgeGrace{Node: node, Boot: boot, Passed: d.duration("passed", "0s")}
-		if g := fsm.GracesOf(d.m.State()).Of(node, boot); g != nil {
+		if g := d.m.State().Graces().Of(node, boot); g != nil {
 			c.Revision = d.number("revision", g.Revision)
 		}
 		return c
@@ -42,8 +42,8 @@ func (d *dialect) graceCommand(verb string) fsm.Command {
 
 func showGraces(s *fsm.State) string {
 	out := ""
-	for _, g := range fsm.GracesOf(s).All() {
-		held, _ := fsm.GracesOf(s).Held(g)
+	for _, g := range s.Graces().All() {
+		held, _ := s.Graces().Held(g)
 		out += fmt.Sprintf("%s %s length=%s left=%s applied=%d holds=%d\n", g.Node, g.Boot, g.Length, g.Left, g.Applied, held)
 	}
 	if out == "" {
@@ -152,7 +152,7 @@ func TestWhomAGraceAllows(t *testing.T) {
 	d := graced(t)
 	allows := func(node fsm.NodeID, boot string, who fsm.Who, class string) time.Duration {
 		s := d.m.State()
-		_, length := fsm.GracesOf(s).Allows(node, boot, who.Actor(clusterID), s.Classes().Record(class))
+		_, length := s.Graces().Allows(node, boot, who.Actor(clusterID), s.Classes().Record(class))
 		return length
 	}
 	if allows("n3", "boot-2", "api", "k8s") != 24*time.Hour || allows("n3", "boot-2", "corp/api", "k8s") != 24*time.Hour {

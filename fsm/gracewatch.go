@@ -63,11 +63,11 @@ type graceWatch struct {
 }
 
 // watchGraces begins before a command; nil if nobody has a grace, or the entry is only a node's report.
-func watchGraces(x *execution) *graceWatch {
+func (x *execution) watchGraces() *graceWatch {
 	if x.state.graces.Len() == 0 || x.deed.Has(Reported) && !x.deed.Has(Restricts) {
 		return nil
 	}
-	return &graceWatch{before: x.state.copy(), covered: GracesOf(x.state).covered()}
+	return &graceWatch{before: x.state.copy(), covered: x.state.Graces().covered()}
 }
 
 // finish comes after a command that succeeded, and holds its barrier if that is needed.
@@ -76,7 +76,7 @@ func (w *graceWatch) finish(x *execution) {
 		return
 	}
 	s := x.state
-	now := GracesOf(s).covered()
+	now := s.Graces().covered()
 	for subject := range w.covered {
 		if !now[subject] {
 			s.former.Set(subject, &formerSubject{subject, x.index})
@@ -95,7 +95,7 @@ func (w *graceWatch) finish(x *execution) {
 		s.former.Set(b.Subject, &formerSubject{b.Subject, x.index})
 	} else if w.cluster(s) || w.classes(s) || w.identities(s) || w.grants(s) {
 		held.Node = ""
-	} else if held.Node == "" || len(GracesOf(s).holding(&held)) == 0 {
+	} else if held.Node == "" || len(s.Graces().holding(&held)) == 0 {
 		return
 	}
 	if s.held.Set(x.index, &held); s.held.Len() > MaxBarriers { // to refuse would leave a key in use
@@ -118,7 +118,7 @@ func (w *graceWatch) again(x *execution) {
 
 // stopped is the node that the entry drains or removes, if any. It also marks the graces of nodes that leave.
 func (w *graceWatch) stopped(x *execution) (id NodeID) {
-	for _, g := range GracesOf(x.state).All() {
+	for _, g := range x.state.Graces().All() {
 		n, member := x.state.Node(g.Node)
 		if g.Gone != 0 || member && n.DrainedAt != x.index && n.RemovedAt != x.index {
 			continue
@@ -167,7 +167,7 @@ func (w *graceWatch) anyKey(prefix string, match func(*Key) bool) (found bool) {
 
 // anyFormerKey looks at destroyed keys, too.
 func (w *graceWatch) anyFormerKey(match func(*Key) bool) bool {
-	names := GracesOf(w.before).former(keySubject(""))
+	names := w.before.Graces().former(keySubject(""))
 	return slices.ContainsFunc(names, func(name string) bool { return match(w.before.KeyRecord(KeyName(name))) })
 }
 
@@ -202,7 +202,7 @@ func (gs Graces) named() []Who {
 
 // identities compares all by which they are known: certificates and tokens, second factors, groups, and foreign authorities.
 func (w *graceWatch) identities(s *State) bool {
-	named := GracesOf(w.before).named()
+	named := w.before.Graces().named()
 	is := func(a Actor) bool { return slices.Contains(named, WhoOf(a)) }
 	moved := func(g *Group) bool {
 		return slices.ContainsFunc(named, func(who Who) bool { return w.before.Access().in(g.Name, who) != s.Access().in(g.Name, who) })
@@ -220,7 +220,7 @@ func (w *graceWatch) logins(s *State, k *Key) bool {
 	if len(pairs) == 0 {
 		return false
 	}
-	named := GracesOf(w.before).named()
+	named := w.before.Graces().named()
 	return slices.ContainsFunc(named, func(who Who) bool { return who.Authority() != "" }) ||
 		slices.ContainsFunc(s.certificates.Values(), func(c *Certificate) bool {
 			return c.restsOn(func(key Fingerprint) bool { return pairs[key] }) && slices.Contains(named, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
@@ -253,7 +253,7 @@ func (w *graceWatch) vouching(s *State, who Who) bool {
 
 // grants compares those about decryptions of covered keys by covered identities. Only an authority knows who is in its groups, so all of these count.
 func (w *graceWatch) grants(s *State) bool {
-	named := GracesOf(w.before).named()
+	named := w.before.Graces().named()
 	return differs(w.before.grants, s.grants, func(g *Grant) bool {
 		his := func(who Who) bool {
 			return g.Who.IsGroup() && who.Authority() != "" && who.Authority() == g.Who.Authority() || g.Deny && s.cluster.reaches(g.Who, who)

@@ -93,7 +93,7 @@ func (s *State) MayReport(from NodeID, c Command) bool {
 	return ok && report.by(s, from)
 }
 
-func deals(s *State, n NodeID, id CeremonyID) bool {
+func (s *State) deals(n NodeID, id CeremonyID) bool {
 	c, _ := s.Ceremonies().Get(id)
 	return c.Dealer == n
 }

@@ -196,7 +196,7 @@ func (c Issue) concerns(_ *State, r *Resource) {
 }
 
 func (c Issue) apply(x *execution) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Issued.Key)
+	k, is, err := x.state.Issuers().change(x, c.Issued.Key)
 	if err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func (c IssueCA) key() KeyName { return c.Issued.Key }
 func (c IssueCA) dated() bool  { return true }
 
 func (c IssueCA) apply(x *execution) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Issued.Key)
+	k, is, err := x.state.Issuers().change(x, c.Issued.Key)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 	s := x.state
 	v, has := k.Version(c.Version)
 	chain, _ := is.Chain(c.Version)
-	if err := cmp.Or(c.valid(), chain.Stands(s), IssuersOf(s).Banned(&c, x.entry.Actor)); err != nil {
+	if err := cmp.Or(c.valid(), chain.Stands(s), s.Issuers().Banned(&c, x.entry.Actor)); err != nil {
 		return err
 	}
 	switch p := s.Permit(x.deed.Action, &k, v, ""); {
@@ -239,7 +239,7 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 		return refuse(p.Code, "key %s version %d: %s", k.Name, v.Version, p.Message)
 	case c.NotAfter.After(s.now.Add(longest + clockGrace)):
 		return invalid("the certificate would last until %s, and may last %s", stamp(c.NotAfter), longest)
-	case IssuersOf(s).Issued(c.Key, c.Serial) != nil:
+	case s.Issuers().Issued(c.Key, c.Serial) != nil:
 		return refuse(CodeExists, "key %s has issued serial %s before: ask again", k.Name, c.Serial)
 	}
 	c.By, c.At, c.RevokedAt, c.Cause, c.Barrier, c.Withdrawer = x.entry.Actor, s.now, 0, "", 0, ""
@@ -314,7 +314,7 @@ func (c RevokeIssued) unheard(s *State) []string {
 
 // revoke: a second revocation changes nothing but a cause that has turned out to be a theft. It has a barrier all the same, so nobody hears "done" too early.
 func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Key)
+	k, is, err := x.state.Issuers().change(x, c.Key)
 	if err = cmp.Or(err, ValidReason(c.Reason), c.Cause.valid()); err != nil {
 		return err
 	}
@@ -322,7 +322,7 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 		return invalid("a revocation names the certificate's serial number and end")
 	}
 	revoked := Issued{Key: c.Key, Version: c.Version, Serial: c.Serial, NotAfter: c.NotAfter, Subject: c.Subject}
-	if was := IssuersOf(x.state).Issued(c.Key, c.Serial); was != nil {
+	if was := x.state.Issuers().Issued(c.Key, c.Serial); was != nil {
 		revoked = *was
 	}
 	if err := x.restrictAll(); err != nil {
@@ -349,7 +349,7 @@ type WithdrawIssued RevokeIssued
 func (c WithdrawIssued) key() KeyName { return c.Key }
 
 func (c WithdrawIssued) apply(x *execution) error {
-	own := IssuersOf(x.state).Issued(c.Key, c.Serial)
+	own := x.state.Issuers().Issued(c.Key, c.Serial)
 	if x.alone && own == nil { // it was issued after the backup
 		return RevokeIssued(c).revoke(x, x.entry.Actor)
 	}

@@ -168,8 +168,8 @@ func (t Template) told() string {
 // Issuers answers what keys issue, and what they have issued. What its methods return must not be modified.
 type Issuers struct{ state *State }
 
-// IssuersOf a state.
-func IssuersOf(s *State) Issuers { return Issuers{s} }
+// Issuers returns the view of the keys that issue, and of what they have issued.
+func (s *State) Issuers() Issuers { return Issuers{s} }
 
 // Of is what is recorded for a key; an empty record if nothing is.
 func (is Issuers) Of(key KeyName) *Issuer {
@@ -246,7 +246,7 @@ func (i Issuer) put(x *execution) {
 		return
 	}
 	for _, other := range x.state.issuers.Values() {
-		if IssuersOf(x.state).ended(other) {
+		if x.state.Issuers().ended(other) {
 			x.state.issuers.Delete(other.Key)
 		}
 	}
@@ -296,7 +296,7 @@ func (i *Issuer) movedBy(next Chain) bool {
 // apply asks for approval where the address moves, since what was issued points to the old one, and where the authority moves under another root.
 // The second factor of the class is for every change.
 func (c SetIssuer) apply(x *execution) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Key)
+	k, is, err := x.state.Issuers().change(x, c.Key)
 	if err != nil {
 		return err
 	}
@@ -346,7 +346,7 @@ func (c SetIssuer) apply(x *execution) error {
 
 // replay installs nothing, and holds the key: a later certificate may allow less or more, which replicas cannot read.
 func (c SetIssuer) replay(r *restore) Taken {
-	is, subject := IssuersOf(r.state).Of(c.Key), r.issuerSubject(c.Key)
+	is, subject := r.state.Issuers().Of(c.Key), r.issuerSubject(c.Key)
 	if c.Chain != nil && r.state.KeyRecord(c.Key).lacks(c.Chain.Version) {
 		r.cannot(fmt.Sprintf("version %d is lost, and cannot revoke what it has issued: %s", c.Chain.Version, revokeAbove))
 	}
@@ -391,7 +391,7 @@ func (c Chain) check(x *execution, k Key, others int) error {
 
 // Stands says why nothing is issued under a chain; nil if nothing is against it.
 func (c Chain) Stands(s *State) error {
-	if above := IssuersOf(s).RevokedAbove(c); above != nil {
+	if above := s.Issuers().RevokedAbove(c); above != nil {
 		return refuse(CodeState, "certificate %s in the authority's chain is revoked: rotate the authority's key, and have it certified anew (conclave ca create)", above.ID())
 	}
 	return nil
@@ -406,13 +406,13 @@ type SetTemplate struct {
 func (c SetTemplate) key() KeyName { return c.Key }
 
 func (c SetTemplate) basis(s *State) any {
-	was, _ := IssuersOf(s).Of(c.Key).Template(c.Template.Name)
+	was, _ := s.Issuers().Of(c.Key).Template(c.Template.Name)
 	return was
 }
 
 // apply: a template gives rights to whoever has a grant for it, so it needs the approval of a grant, too.
 func (c SetTemplate) apply(x *execution) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Key)
+	k, is, err := x.state.Issuers().change(x, c.Key)
 	if err = cmp.Or(err, c.Template.valid()); err != nil {
 		return err
 	}
@@ -448,7 +448,7 @@ func (c SetTemplate) apply(x *execution) error {
 
 // replay deletes a template that has changed since the backup, because two templates cannot be compared.
 func (c SetTemplate) replay(r *restore) Taken {
-	was, has := IssuersOf(r.state).Of(c.Key).Template(c.Template.Name)
+	was, has := r.state.Issuers().Of(c.Key).Template(c.Template.Name)
 	if !has || was.told() == c.Template.told() {
 		return Taken{}
 	}
@@ -468,7 +468,7 @@ type DeleteTemplate struct {
 func (c DeleteTemplate) key() KeyName { return c.Key }
 
 func (c DeleteTemplate) apply(x *execution) error {
-	k, is, err := IssuersOf(x.state).change(x, c.Key)
+	k, is, err := x.state.Issuers().change(x, c.Key)
 	if err != nil {
 		return err
 	}
@@ -486,8 +486,8 @@ func (c DeleteTemplate) apply(x *execution) error {
 }
 
 func (c DeleteTemplate) replay(r *restore) Taken {
-	is := IssuersOf(r.state).Of(c.Key)
-	if len(is.without(c.Name)) == len(is.Templates) || IssuersOf(r.state).ended(is) {
+	is := r.state.Issuers().Of(c.Key)
+	if len(is.without(c.Name)) == len(is.Templates) || r.state.Issuers().ended(is) {
 		return Taken{}
 	}
 	return r.repeat(keySubject(c.Key), c)

@@ -38,7 +38,7 @@ func (s *stage) withAuthority() *stage {
 }
 
 func (s *stage) issue(serial string, life time.Duration) fsm.Issue {
-	t, _ := fsm.IssuersOf(s.m.State()).Of("ca").Template("web")
+	t, _ := s.m.State().Issuers().Of("ca").Template("web")
 	return fsm.Issue{Template: t.Revision, Issued: fsm.Issued{
 		Key: "ca", Version: 1, Serial: serial, Template: "web", Names: []string{"dns:www.example.com"}, NotAfter: s.clock.Add(life),
 		Subject: fsm.Fingerprint(digest(serial)), Certificate: []byte("certificate " + serial),
@@ -55,7 +55,7 @@ func (s *stage) asWeb(c fsm.Command) (fsm.Result, []fsm.Event) {
 }
 
 func (s *stage) issued(serial string) *fsm.Issued {
-	return fsm.IssuersOf(s.m.State()).Issued("ca", serial)
+	return s.m.State().Issuers().Issued("ca", serial)
 }
 
 // turnsDown expects a refusal that leaves no trace.
@@ -63,7 +63,7 @@ func (s *stage) turnsDown(c fsm.Command, code fsm.Code, says string) {
 	s.t.Helper()
 	before := s.m.State()
 	r, events := s.apply(c)
-	is, was := fsm.IssuersOf(s.m.State()), fsm.IssuersOf(before)
+	is, was := s.m.State().Issuers(), before.Issuers()
 	if r.Code != code || !strings.Contains(r.Message, says) || len(events) > 0 || !slices.Equal(is.All(), was.All()) ||
 		!slices.Equal(slices.Collect(is.IssuedBy("ca", "")), slices.Collect(was.IssuedBy("ca", ""))) {
 		s.t.Errorf("%T: %s: %s, with %d events; want %s: %s", c, r.Code, r.Message, len(events), code, says)
@@ -118,11 +118,11 @@ func TestTheCertificateOfAnIssuer(t *testing.T) {
 		s.turnsDown(fsm.SetIssuer{Key: "ca", Chain: new(changed(*s.chain(), change))}, fsm.CodeInvalid, says)
 	}
 
-	if is := fsm.IssuersOf(s.m.State()); is.CountEnding(s.clock.Add(970*aDay)) != 0 || is.CountEnding(s.clock.Add(971*aDay)) != 1 {
+	if is := s.m.State().Issuers(); is.CountEnding(s.clock.Add(970*aDay)) != 0 || is.CountEnding(s.clock.Add(971*aDay)) != 1 {
 		t.Error("it is not ending from the day on which its template's longest life does not fit")
 	}
 	signing := func(key fsm.KeyName) fsm.Version {
-		c, _ := fsm.IssuersOf(s.m.State()).Signing(key)
+		c, _ := s.m.State().Issuers().Signing(key)
 		return c.Version
 	}
 	s.must(fsm.RotateKey{Name: "ca", ID: fsm.KeyID(uuid("ca")), Version: 2, Material: material(1)})
@@ -130,8 +130,8 @@ func TestTheCertificateOfAnIssuer(t *testing.T) {
 		t.Errorf("after a rotation it issues by version %d, which has no certificate", signing("ca"))
 	}
 	s.must(fsm.SetIssuer{Key: "ca", Chain: new(changed(*s.chain(), func(c *fsm.Chain) { c.Version = 2 }))})
-	if signing("ca") != 2 || len(fsm.IssuersOf(s.m.State()).Of("ca").Chains) != 2 {
-		t.Errorf("with its certificate: %+v", fsm.IssuersOf(s.m.State()).Of("ca"))
+	if signing("ca") != 2 || len(s.m.State().Issuers().Of("ca").Chains) != 2 {
+		t.Errorf("with its certificate: %+v", s.m.State().Issuers().Of("ca"))
 	}
 }
 
@@ -140,7 +140,7 @@ func TestAnAuthorityEndsWithItsKey(t *testing.T) {
 	s := cluster(t, true).withAuthority()
 	s.must(fsm.UpdateKey{Name: "ca", DeactivateAt: new(s.clock.Add(100 * aDay))})
 	s.must(fsm.RotateKey{Name: "ca", ID: fsm.KeyID(uuid("ca")), Version: 2, Material: material(1), ActivateAt: s.clock.Add(99 * aDay)})
-	if is := fsm.IssuersOf(s.m.State()); is.CountEnding(s.clock.Add(69*aDay)) != 0 || is.CountEnding(s.clock.Add(71*aDay)) != 1 {
+	if is := s.m.State().Issuers(); is.CountEnding(s.clock.Add(69*aDay)) != 0 || is.CountEnding(s.clock.Add(71*aDay)) != 1 {
 		t.Error("it is not ending from the day on which its template's longest life does not fit")
 	}
 }
@@ -237,7 +237,7 @@ func TestARevocation(t *testing.T) {
 	s.clock = s.clock.Add(time.Hour)
 	s.must(revocationOf(own, fsm.CauseKeyCompromise))
 	s.must(revocationOf(own, "superseded"))
-	if c := s.issued("1"); c.Cause != fsm.CauseKeyCompromise || c.Cause.Code() != 1 || c.RevokedAt != at || fsm.IssuersOf(s.m.State()).Of("ca").Revocations != 2 {
+	if c := s.issued("1"); c.Cause != fsm.CauseKeyCompromise || c.Cause.Code() != 1 || c.RevokedAt != at || s.m.State().Issuers().Of("ca").Revocations != 2 {
 		t.Errorf("a theft takes the place of another cause, and keeps the date: %+v", c)
 	}
 	s.turnsDown(changed(s.issue("3", aDay), func(c *fsm.Issue) { c.Issued.Subject = own.Subject }), fsm.CodeState, "stolen")
@@ -270,20 +270,20 @@ func TestWhatHasEndedIsForgotten(t *testing.T) {
 		after        time.Duration
 		serial, left string
 	}{{aDay + time.Second, "3", "2 3"}, {fsm.RevocationMemory, "4", "3 4"}} {
-		if fsm.IssuersOf(s.m.State()).Banned(&stolen, web) == nil {
+		if s.m.State().Issuers().Banned(&stolen, web) == nil {
 			t.Errorf("before %s the theft is forgotten", step.serial)
 		}
 		s.clock = s.clock.Add(step.after)
 		s.must(s.issue(step.serial, 30*aDay))
 		var left []string
-		for c := range fsm.IssuersOf(s.m.State()).IssuedBy("ca", "") {
+		for c := range s.m.State().Issuers().IssuedBy("ca", "") {
 			left = append(left, c.Serial)
 		}
 		if strings.Join(left, " ") != step.left {
 			t.Errorf("left are %v, want %s", left, step.left)
 		}
 	}
-	if fsm.IssuersOf(s.m.State()).Banned(&stolen, web) != nil {
+	if s.m.State().Issuers().Banned(&stolen, web) != nil {
 		t.Error("the theft outlives its record")
 	}
 }
@@ -319,7 +319,7 @@ func TestARestoreRevokesAgain(t *testing.T) {
 			t.Errorf("it was %+v, and is %+v", was, is)
 		}
 	}
-	if taken := l.order(webTemplate("dns:shop.example.com")); len(taken) != 1 || !taken[0].Applied || len(fsm.IssuersOf(l.restored.m.State()).Of("ca").Templates) != 0 {
+	if taken := l.order(webTemplate("dns:shop.example.com")); len(taken) != 1 || !taken[0].Applied || len(l.restored.m.State().Issuers().Of("ca").Templates) != 0 {
 		t.Errorf("a template that was narrowed: %+v", taken)
 	}
 	if taken := l.order(fsm.DeleteTemplate{Key: "ca", Name: "web"}); len(taken) != 1 || taken[0] != (fsm.Taken{}) {

@@ -32,7 +32,7 @@ type CreateKey struct {
 }
 
 func (c CreateKey) key() KeyName                  { return c.Name }
-func (c CreateKey) by(s *State, from NodeID) bool { return c.Name.Own() && enrolled(s, from) }
+func (c CreateKey) by(s *State, from NodeID) bool { return c.Name.Own() && s.enrolled(from) }
 func (c CreateKey) dated() bool                   { return !c.ActivateAt.IsZero() || !c.DeactivateAt.IsZero() }
 
 // apply makes a key whose first version is active, because the entry is committed by a majority when it is applied.

@@ -82,7 +82,7 @@ func (s *State) Opens(generation uint32) bool {
 func (r *Rotation) Ready(s *State) (ready, waiting []NodeID) {
 	for _, n := range s.nodes.Values() {
 		switch {
-		case n.DrainedAt != 0 || !enrolled(s, n.ID):
+		case n.DrainedAt != 0 || !s.enrolled(n.ID):
 		case n.Generation > r.From && n.UnsealedAt > s.cluster.SealedAt:
 			ready = append(ready, n.ID)
 		default:
@@ -184,7 +184,7 @@ type Rewrapped struct {
 	MAC     []byte  `cbor:"4,keyasint,omitempty"`
 }
 
-func (c RewrapKeys) by(s *State, from NodeID) bool { return c.Node == from && enrolled(s, from) }
+func (c RewrapKeys) by(s *State, from NodeID) bool { return c.Node == from && s.enrolled(from) }
 
 // apply passes over what another node has rewrapped, or what was destroyed meanwhile. A key keeps its revision: for its users nothing changes.
 func (c RewrapKeys) apply(x *execution) error {
@@ -305,7 +305,7 @@ func (c RecordRetirement) apply(x *execution) error {
 // settle stores a rotation, and ends it when every member has given its receipt.
 func (r Rotation) settle(x *execution) {
 	if r.Retired != 0 && len(r.Owing(x.state)) == 0 {
-		for _, g := range GracesOf(x.state).All() { // a node that has left, and may still decrypt under the former master
+		for _, g := range x.state.Graces().All() { // a node that has left, and may still decrypt under the former master
 			if g.Gone != 0 && !slices.Contains(r.Destruction.Except, g.Node) {
 				r.Destruction.Except = append(slices.Clip(r.Destruction.Except), g.Node)
 			}

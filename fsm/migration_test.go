@@ -128,7 +128,7 @@ func TestAMigrationLosesNothing(t *testing.T) {
 		t.Errorf("the second event is %s, at level %d", events[1].Action, s.FeatureLevel())
 	}
 	doomed := s.KeyRecord("doomed").PrimaryVersion()
-	if doomed.DestroyAt.IsZero() || len(doomed.Tainted) == 0 || !fsm.AnyCompromised(s) {
+	if doomed.DestroyAt.IsZero() || len(doomed.Tainted) == 0 || !s.Compromises().Any() {
 		t.Errorf("the compromised key: %+v", doomed)
 	}
 	spent := s.Ledger().Record(fsm.KeyID(uuid("limited"))).Limited.Spent.Operations

@@ -98,7 +98,7 @@ func (f Foreign) Spellings(w Who) (all []Who) {
 			all = append(all, slices.DeleteFunc([]Who{own, Who(w.Authority() + "/" + known.Called)}, func(o Who) bool { return !w.Alike(o) })...)
 		}
 	}
-	all = append(all, slices.DeleteFunc(GracesOf(f.state).named(), func(o Who) bool { return !w.Alike(o) })...)
+	all = append(all, slices.DeleteFunc(f.state.Graces().named(), func(o Who) bool { return !w.Alike(o) })...)
 	slices.Sort(all)
 	return slices.Compact(all)
 }

@@ -155,7 +155,7 @@ func TestARestrictionInAnotherCaseWaitsForAnOfflineLease(t *testing.T) {
 	d.order("update k8s/etcd label=users:corp/api")
 	d.order("raise 2")
 	d.must(fsm.StartLockdown{Selector: fsm.Selector{Label: fsm.Label{Name: fsm.UsersLabel, Value: "corp/API"}}, Reason: "left"})
-	if len(fsm.GracesOf(d.m.State()).Holding(d.index)) == 0 {
+	if len(d.m.State().Graces().Holding(d.index)) == 0 {
 		t.Error("a lockdown in another case waits for no offline lease")
 	}
 }

@@ -24,7 +24,7 @@ type ReserveUse struct {
 	Want    Amount `cbor:"11,keyasint,omitzero"` // how much the node would like to have in hand
 }
 
-func (c ReserveUse) by(s *State, from NodeID) bool { return c.Node == from && usesKeys(s, from) }
+func (c ReserveUse) by(s *State, from NodeID) bool { return c.Node == from && s.usesKeys(from) }
 
 // apply is idempotent by its sequence number.
 func (c ReserveUse) apply(x *execution) error {

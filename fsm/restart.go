@@ -45,7 +45,7 @@ func (k RestartKey) Void(s *State) error {
 	roster, convened := s.Roster()
 	why := ""
 	switch {
-	case !convened || !enrolled(s, k.Node):
+	case !convened || !s.enrolled(k.Node):
 		why = "the node is not in the roster, or was removed"
 	case roster.RestartWithin() == 0:
 		why = "the custodians allow no restart without them"
@@ -71,7 +71,7 @@ type ReturnRestartKey struct {
 }
 
 func (c ReturnRestartKey) by(s *State, from NodeID) bool {
-	return c.By == from && c.Key.Node != from && enrolled(s, from)
+	return c.By == from && c.Key.Node != from && s.enrolled(from)
 }
 
 func (c ReturnRestartKey) apply(x *execution) error {

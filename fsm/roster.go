@@ -236,8 +236,8 @@ func (s *State) GetsShares(n RosterNode) bool {
 	return ok && member.RemovedAt == 0 && !member.Witness && member.RosterNode().Equal(n)
 }
 
-// Guest reports whether a member has only joined: the custodians' roster names others that stay, and not this machine. A witness is in no roster.
-func Guest(s *State, n Node) bool {
+// IsGuest reports whether a member has only joined: the custodians' roster names others that stay, and not this machine. A witness is in no roster.
+func (s *State) IsGuest(n Node) bool {
 	r, ok := s.Roster()
 	return ok && !n.Witness && !slices.ContainsFunc(r.Nodes, n.RosterNode().Equal) && slices.ContainsFunc(r.Nodes, s.GetsShares)
 }
@@ -265,7 +265,7 @@ func (s *State) Staying() []RosterNode {
 }
 
 // Eligible are the members that a roster may name: those that stay, without the witness.
-func Eligible(s *State) []RosterNode {
+func (s *State) Eligible() []RosterNode {
 	return slices.DeleteFunc(s.Staying(), func(n RosterNode) bool { return !s.GetsShares(n) })
 }
 

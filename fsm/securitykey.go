@@ -43,7 +43,7 @@ type AddSecurityKey struct {
 
 func (c AddSecurityKey) apply(x *execution) error {
 	k := c.Key
-	f, err := enrolling(x)
+	f, err := x.enrolling()
 	err = cmp.Or(err, validSize("the credential's id", k.ID, 1, maxCredentialID), validSize("the credential's key", k.Public, 1, maxCredentialKey),
 		validText("the name", k.Name, maxShort), validText("the domain", k.Domain, maxHostName), validText("the host", k.Host, maxHostName))
 	switch {

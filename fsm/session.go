@@ -92,7 +92,7 @@ type OpenSession struct {
 	Session  Session     `cbor:"5,keyasint,omitzero"`
 }
 
-func (OpenSession) by(s *State, from NodeID) bool { return enrolled(s, from) }
+func (OpenSession) by(s *State, from NodeID) bool { return s.enrolled(from) }
 
 // Serial is the id of the session, so a repeated login is the same one.
 func (c OpenSession) Serial() string {
@@ -114,7 +114,7 @@ func (c OpenSession) apply(x *execution) error {
 	if err := cmp.Or(a.Stands(), c.check()); err != nil {
 		return err
 	}
-	if Stolen(x.state, c.Session.Signer) {
+	if x.state.Compromises().Stolen(c.Session.Signer) {
 		return refuse(CodeDenied, "provider %s signs with a key that is recorded as compromised here: it needs a new one", a.Name)
 	}
 	who, known := c.person(x.state)
@@ -265,7 +265,7 @@ func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
 		case t.Role != RoleForeign:
 		case x.state.now.After(t.NotAfter):
 			forgotten = append(forgotten, t.Serial)
-		case t.Session().ShutOut || Stolen(x.state, t.Session().Signer):
+		case t.Session().ShutOut || x.state.Compromises().Stolen(t.Session().Signer):
 			shutOut = append(shutOut, t.Serial)
 		case t.Name == id.Name():
 			own++

@@ -43,7 +43,7 @@ type header struct {
 	LastBarrier   uint64     `cbor:"10,keyasint,omitempty"`
 }
 
-func headerOf(s *State) *header {
+func (s *State) header() *header {
 	return &header{
 		Applied: s.applied, Time: s.now, Cluster: s.cluster, Restriction: s.restriction, LastBarrier: s.lastBarrier, LeftAvailable: s.leftAvailable,
 		Leaves: s.tree.Size(), Frontier: s.tree.Hashes(), Master: s.master, Uses: s.ledger,
@@ -58,7 +58,7 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 	write := func(b []byte) error { _, err := out.Write(b); return err }
 	err := write([]byte(snapshotMagic))
 	if err == nil {
-		err = records(s, write)
+		err = s.records(write)
 	}
 	if err == nil {
 		err = write(make([]byte, 4))
@@ -73,9 +73,9 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 }
 
 // records yields the whole state, frame by frame. A frame is good until the next.
-func records(s *State, yield func([]byte) error) error {
+func (s *State) records(yield func([]byte) error) error {
 	var f frame
-	err := yield(f.of(headerKind, headerOf(s)))
+	err := yield(f.of(headerKind, s.header()))
 	for _, k := range kinds {
 		k.scan(s, func(row any) bool {
 			if err == nil {

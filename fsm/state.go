@@ -313,8 +313,8 @@ func (s *State) Keys(prefix string, after KeyName, limit int) []Key {
 	return page
 }
 
-// Named goes through the keys that Keys lists, without copying them, and with destroyed ones too if asked. wanted sees each name before its record is touched.
-func Named(s *State, prefix string, after KeyName, destroyed bool, wanted func(KeyName) bool) iter.Seq[*Key] {
+// KeyRecords goes through the keys that Keys lists, without copying them, and with destroyed ones too if asked. wanted sees each name before its record is touched.
+func (s *State) KeyRecords(prefix string, after KeyName, destroyed bool, wanted func(KeyName) bool) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		if !destroyed {
 			s.keys.Ascend(max(after, KeyName(prefix)), func(name KeyName, k *Key) bool {

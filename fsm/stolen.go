@@ -70,33 +70,42 @@ func materialHash(public, blob []byte) []byte {
 	return sum[:]
 }
 
-// AnyCompromised reports whether any material is recorded as compromised. Hot paths ask it before they hash a key.
-func AnyCompromised(s *State) bool { return s.tainted.Len() > 0 || s.lostTaints.Len() > 0 }
+// Compromises is the view of the key material that is recorded as compromised.
+type Compromises struct{ state *State }
 
-// ReportedCompromised reports whether a public key was recorded as compromised, also as a partner's key. That is enough for a warning. To refuse somebody, ask Stolen.
-func ReportedCompromised(s *State, key Fingerprint) bool { return isTainted(s, key[:]) }
+// Compromises returns the view of compromised key material.
+func (s *State) Compromises() Compromises { return Compromises{s} }
+
+// Any reports whether any material is recorded as compromised. Hot paths ask it before they hash a key.
+func (cs Compromises) Any() bool { return cs.state.tainted.Len() > 0 || cs.state.lostTaints.Len() > 0 }
+
+// Reported reports whether a public key was recorded as compromised, also as a partner's key. That is enough for a warning.
+// To refuse somebody, ask Stolen.
+func (cs Compromises) Reported(key Fingerprint) bool { return cs.isTainted(key[:]) }
 
 // Stolen reports whether a public key is that of a compromised version whose private half was here.
-func Stolen(s *State, key Fingerprint) bool { return AnyCompromised(s) && isStolen(s, key[:]) }
+func (cs Compromises) Stolen(key Fingerprint) bool {
+	return cs.Any() && cs.isStolen(key[:])
+}
 
-func isTainted(s *State, hash []byte) bool {
-	_, known := s.tainted.Get(string(hash))
-	_, lost := s.lostTaints.Get(string(hash))
+func (cs Compromises) isTainted(hash []byte) bool {
+	_, known := cs.state.tainted.Get(string(hash))
+	_, lost := cs.state.lostTaints.Get(string(hash))
 	return known || lost
 }
 
-func isStolen(s *State, hash []byte) bool {
-	n, _ := s.tainted.Get(string(hash))
-	t, lost := s.lostTaints.Get(string(hash))
+func (cs Compromises) isStolen(hash []byte) bool {
+	n, _ := cs.state.tainted.Get(string(hash))
+	t, lost := cs.state.lostTaints.Get(string(hash))
 	return n.secret > 0 || lost && !t.Partner
 }
 
 // untainted refuses a key from elsewhere that is compromised here, under whatever name: an old file would bring it back.
 func (x *execution) untainted(m Material) error {
 	switch hash := materialHash(m.PublicKey, m.Blob); {
-	case isStolen(x.state, hash) || isStolen(x.state, m.Alias):
+	case x.state.Compromises().isStolen(hash) || x.state.Compromises().isStolen(m.Alias):
 		return refuse(CodeState, "this key is recorded as compromised here, so others may use it, too: make another one")
-	case isTainted(x.state, hash):
+	case x.state.Compromises().isTainted(hash):
 		return refuse(CodeState, "the public half of this key is recorded as compromised here: make another one. That report has stopped no login and no copy: see conclave help stolen-key")
 	}
 	return nil
@@ -114,11 +123,11 @@ func (k *Key) endRequestsOfThief(x *execution) {
 	}
 	stolen, impersonated := k.pairs(), map[string]bool{}
 	for _, c := range x.state.certificates.Values() {
-		if signer := c.Session().Signer; stolen[signer] && Stolen(x.state, signer) {
+		if signer := c.Session().Signer; stolen[signer] && x.state.Compromises().Stolen(signer) {
 			impersonated[c.Name] = true
 		}
 	}
-	endRequestsOf(x, func(who string) bool { return impersonated[who] }, "the provider's key that signed for the requester is compromised")
+	x.endRequestsOf(func(who string) bool { return impersonated[who] }, "the provider's key that signed for the requester is compromised")
 }
 
 // pairs are the fingerprints of a key's public halves.
@@ -139,7 +148,7 @@ func (c *Certificate) restsOn(match func(Fingerprint) bool) bool {
 
 // StolenTwin reports whether a version is not compromised itself, and its material is stolen under another name.
 func (v *KeyVersion) StolenTwin(s *State) bool {
-	return AnyCompromised(s) && v.twinOf(func(hash []byte) bool { return isStolen(s, hash) })
+	return s.Compromises().Any() && v.twinOf(func(hash []byte) bool { return s.Compromises().isStolen(hash) })
 }
 
 // SamePrivateKey lists the other keys that still count and have the material of a compromised version of k. It looks at every key, if there is such a version.
@@ -155,24 +164,25 @@ func (k Key) SamePrivateKey(s *State) []KeyName {
 	if len(stolen) == 0 {
 		return nil
 	}
-	twins := twinsOf(s, func(hash []byte) bool { return stolen[string(hash)] })
+	twins := s.Compromises().twins(func(hash []byte) bool { return stolen[string(hash)] })
 	return slices.DeleteFunc(twins, func(name KeyName) bool { return name == k.Name })
 }
 
-// CountStolenTwins counts the keys that still count and have the material of any compromised version.
-func CountStolenTwins(s *State) int {
-	if !AnyCompromised(s) {
+// CountTwins counts the keys that still count and have the material of any compromised version.
+func (cs Compromises) CountTwins() int {
+	if !cs.Any() {
 		return 0
 	}
-	return len(twinsOf(s, func(hash []byte) bool { return isTainted(s, hash) }))
+	return len(cs.twins(func(hash []byte) bool { return cs.isTainted(hash) }))
 }
 
-// twinsOf has deactivated keys too, which still verify and decrypt, and those whose destruction can be cancelled. The report of a mere public half does not count against
+// twins has deactivated keys too, which still verify and decrypt, and those whose destruction can be cancelled.
+// The report of a mere public half does not count against
 // a key that was made here and never left: a stranger's word must not lead anybody to end an honest key.
-func twinsOf(s *State, reported func(hash []byte) bool) (names []KeyName) {
-	s.keys.Scan(func(name KeyName, k *Key) bool {
+func (cs Compromises) twins(reported func(hash []byte) bool) (names []KeyName) {
+	cs.state.keys.Scan(func(name KeyName, k *Key) bool {
 		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
-			return v.twinOf(reported) && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(s))
+			return v.twinOf(reported) && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(cs.state))
 		}) {
 			names = append(names, name)
 		}

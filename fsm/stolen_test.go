@@ -63,12 +63,12 @@ func TestStolenMaterialProtectsNothingUnderAnyName(t *testing.T) {
 			if p := state.Permit(fsm.OpSign, &other, other.Versions[0], ""); !p.Allowed || p.Warning != "" {
 				t.Errorf("%s, %s, another key: %+v", algorithm, when, p)
 			}
-			if n, named := fsm.CountStolenTwins(state), s.key("reported").SamePrivateKey(state); n != 1 || !slices.Equal(named, []fsm.KeyName{"twin"}) {
+			if n, named := state.Compromises().CountTwins(), s.key("reported").SamePrivateKey(state); n != 1 || !slices.Equal(named, []fsm.KeyName{"twin"}) {
 				t.Errorf("%s, %s: %d twins, named %q", algorithm, when, n, named)
 			}
 		})
 		s.must(theftOf("twin", 0))
-		if n := fsm.CountStolenTwins(s.m.State()); n != 0 {
+		if n := s.m.State().Compromises().CountTwins(); n != 0 {
 			t.Errorf("%s: %d twins after all were reported", algorithm, n)
 		}
 	}
@@ -94,8 +94,8 @@ func TestTheReportOfAPublicHalfStopsNoKey(t *testing.T) {
 	s.afterTheft("slander", func(when string, state *fsm.State) {
 		honest, key := s.key("honest"), sha256.Sum256([]byte("honest"))
 		p := state.Permit(fsm.OpSign, &honest, honest.Versions[0], "")
-		if !p.Allowed || p.Warning != "" || fsm.Stolen(state, key) || !fsm.ReportedCompromised(state, key) || fsm.CountStolenTwins(state) != 0 {
-			t.Errorf("%s: %+v, stolen %t, %d twins", when, p, fsm.Stolen(state, key), fsm.CountStolenTwins(state))
+		if !p.Allowed || p.Warning != "" || state.Compromises().Stolen(key) || !state.Compromises().Reported(key) || state.Compromises().CountTwins() != 0 {
+			t.Errorf("%s: %+v, stolen %t, %d twins", when, p, state.Compromises().Stolen(key), state.Compromises().CountTwins())
 		}
 	})
 }
@@ -128,7 +128,7 @@ func BenchmarkCountStolenTwins(b *testing.B) {
 	}
 	s.must(theftOf("k0", 0))
 	for b.Loop() {
-		fsm.CountStolenTwins(s.m.State())
+		s.m.State().Compromises().CountTwins()
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*keys), "ns/key")
 }

@@ -88,7 +88,7 @@ func TestWhatWasStolenAfterTheBackupStaysOut(t *testing.T) {
 			for _, s := range []*stage{l.stage, l.restored, second} {
 				s.turnsDown(test.again, fsm.CodeState, "compromised")
 				s.must(importing("other", "aes-256-gcm", secretKey("other")))
-				if fsm.Stolen(s.m.State(), sha256.Sum256(public)) == test.certifies {
+				if s.m.State().Compromises().Stolen(sha256.Sum256(public)) == test.certifies {
 					t.Errorf("whether its public key gets a certificate should be %t", test.certifies)
 				}
 				if was, is := l.key("k").Versions[0].OccurredAt, s.key("k").Versions[0].OccurredAt; is != was {

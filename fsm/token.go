@@ -95,10 +95,10 @@ type RenewToken struct {
 	ID string `cbor:"1,keyasint,omitempty"`
 }
 
-func (c RenewToken) holder(s *State) Actor { return holderOf(s, c.ID) }
+func (c RenewToken) holder(s *State) Actor { return s.holderOf(c.ID) }
 
 func (c RenewToken) apply(x *execution) error {
-	token, err := findToken(x, c.ID)
+	token, err := x.findToken(c.ID)
 	if err != nil {
 		return err
 	}
@@ -126,10 +126,10 @@ type RevokeToken struct {
 	Reason string `cbor:"2,keyasint,omitempty"`
 }
 
-func (c RevokeToken) holder(s *State) Actor { return holderOf(s, c.ID) }
+func (c RevokeToken) holder(s *State) Actor { return s.holderOf(c.ID) }
 
 func (c RevokeToken) apply(x *execution) error {
-	if _, err := findToken(x, c.ID); err != nil {
+	if _, err := x.findToken(c.ID); err != nil {
 		return err
 	}
 	return RevokeCertificates{Serial: c.ID, Reason: c.Reason}.apply(x)
@@ -137,7 +137,7 @@ func (c RevokeToken) apply(x *execution) error {
 
 func (c RevokeToken) replay(r *restore) Taken { return r.repeat(clusterSubject, c) }
 
-func holderOf(s *State, id string) Actor {
+func (s *State) holderOf(id string) Actor {
 	c := s.CertificateRecord(id)
 	if c == nil {
 		return ""
@@ -146,8 +146,8 @@ func holderOf(s *State, id string) Actor {
 }
 
 // findToken does not quote an unknown id: somebody may have given the secret instead.
-func findToken(x *execution, id string) (Certificate, error) {
-	if err := mayTouch(x, id); err != nil {
+func (x *execution) findToken(id string) (Certificate, error) {
+	if err := x.mayTouch(id); err != nil {
 		return Certificate{}, err
 	}
 	if c := x.state.CertificateRecord(id); c != nil && c.Token != nil {
@@ -157,7 +157,7 @@ func findToken(x *execution, id string) (Certificate, error) {
 }
 
 // mayTouch keeps the thief of one token from locking its holder out.
-func mayTouch(x *execution, serial string) error {
+func (x *execution) mayTouch(serial string) error {
 	if by, _ := x.state.Certificate(x.entry.Credential); by.Token != nil && by.Role != RoleAdministrator && by.Serial != serial {
 		return refuse(CodeDenied, "a token renews and revokes only itself; ask an administrator")
 	}

@@ -71,7 +71,7 @@ type RecordShareVerdict struct {
 }
 
 func (c RecordShareVerdict) by(s *State, from NodeID) bool {
-	return c.Node == from && enrolled(s, from)
+	return c.Node == from && s.enrolled(from)
 }
 func (RecordShareVerdict) purpose(*State) Purpose { return PurposeUnseal }
 
@@ -140,7 +140,7 @@ type RecordNodeUnsealed struct {
 }
 
 func (c RecordNodeUnsealed) by(s *State, from NodeID) bool {
-	return c.Node == from && enrolled(s, from)
+	return c.Node == from && s.enrolled(from)
 }
 func (RecordNodeUnsealed) purpose(*State) Purpose { return PurposeUnseal }
 

@@ -162,7 +162,7 @@ type ReturnUse struct {
 	Blocks []UsedBlock `cbor:"3,keyasint,omitempty"`
 }
 
-func (c ReturnUse) by(s *State, from NodeID) bool { return c.Node == from && usesKeys(s, from) }
+func (c ReturnUse) by(s *State, from NodeID) bool { return c.Node == from && s.usesKeys(from) }
 
 // apply closes blocks. What is not known any more was closed before.
 func (c ReturnUse) apply(x *execution) error {
@@ -211,7 +211,7 @@ type RecordUse struct {
 }
 
 func (c RecordUse) by(s *State, from NodeID) bool {
-	return c.Node == from && (len(c.Versions) == 0 || usesKeys(s, from))
+	return c.Node == from && (len(c.Versions) == 0 || s.usesKeys(from))
 }
 
 // apply notes when versions were used: never later than now, whatever a node's clock says. Without versions it only says that uses are recorded from now on.

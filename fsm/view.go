@@ -22,8 +22,8 @@ type ViewMember struct {
 	Leaving    bool       `cbor:"2,keyasint,omitempty"` // it was ordered to leave
 }
 
-// ViewOf a node is its state as it shows it to custodians.
-func ViewOf(from NodeID, s *State) View {
+// View is the state as the given node shows it to custodians.
+func (s *State) View(from NodeID) View {
 	v := View{Node: from, Index: s.applied}
 	if r, ok := s.Roster(); ok {
 		v.Roster = RosterHash(r)

@@ -96,7 +96,7 @@ func TestAMajorityOfTheRosterStays(t *testing.T) {
 			s.applyEntry(randomEntry(rt, s))
 			state := s.m.State()
 			roster, _ := state.Roster()
-			view, stay := fsm.ViewOf("n1", state), 0
+			view, stay := state.View("n1"), 0
 			for _, n := range roster.Nodes {
 				if state.GetsShares(n) != view.Stays(n) {
 					rt.Fatalf("node %s gets shares: %t, and the view says %t", n.ID, state.GetsShares(n), view.Stays(n))

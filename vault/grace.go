@@ -55,7 +55,7 @@ func (gr *graces) run(ctx context.Context) error {
 func (gr *graces) look(ctx context.Context) {
 	p := gr.plane
 	s := p.State()
-	gs := fsm.GracesOf(s)
+	gs := s.Graces()
 	gr.count(gs.All())
 	if _, known := p.Proposer.Leader(); !known {
 		return
@@ -99,7 +99,7 @@ func (gr *graces) count(all []*fsm.Grace) {
 
 // due reports whether this process has to take a grace, to renew it, or to say that it has applied what waits for it.
 func (gr *graces) due(s *fsm.State) bool {
-	p, gs := gr.plane, fsm.GracesOf(s)
+	p, gs := gr.plane, s.Graces()
 	shortest, longest := gs.Offered()
 	own := gs.Of(p.Node, p.Boot)
 	if own == nil {

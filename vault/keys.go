@@ -413,7 +413,7 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 	}
 	page, looked := KeyPage{Index: s.Applied()}, 0
 	destroyed := slices.Contains(f.States, fsm.StateDestroyed.String()) || slices.Contains(f.States, fsm.StateDestroyedCompromised.String())
-	for k := range fsm.Named(s, f.Prefix, after, destroyed, first) {
+	for k := range s.KeyRecords(f.Prefix, after, destroyed, first) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return KeyPage{}, ctx.Err()
 		}

@@ -44,7 +44,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	now := s.vault.Control.State()
 	pb := addExport(addUses(keyToPB(k), now.Ledger().Uses(k)), k, k.Exports(now.Classes().Record(k.Class)))
 	if pb.GetBarrier() != nil && k.Barrier.State == fsm.BarrierPending {
-		pb.Barrier.MayDecrypt = each(control.GracesOf(fsm.GracesOf(now).HoldingKey(k.Name)), graceToPB)
+		pb.Barrier.MayDecrypt = each(control.GracesOf(now.Graces().HoldingKey(k.Name)), graceToPB)
 	}
 	cluster := now.Cluster()
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))

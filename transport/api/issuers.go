@@ -164,7 +164,7 @@ func listedIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
 }
 
 func briefIssuerToPB(i issuer.Issuer, warnings []string) *vaultpb.Issuer {
-	issuers := fsm.IssuersOf(i.State)
+	issuers := i.State.Issuers()
 	signing, _ := issuers.Signing(i.Key)
 	return &vaultpb.Issuer{
 		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warnings: warnings,

@@ -295,7 +295,7 @@ func (n census) lacksTemplate(g *fsm.Grant) string {
 	if at < 0 || !g.Names(fsm.OpIssue.Deed()) || g.Names(fsm.OpEncrypt.Deed()) || g.Names(fsm.OpDecrypt.Deed()) { // a cipher's context may have that name too
 		return ""
 	}
-	for _, one := range fsm.IssuersOf(n.state).All() {
+	for _, one := range n.state.Issuers().All() {
 		if _, has := one.Template(g.Context[at].Value); has && (g.Scope.Contains(fsm.Scope(one.Key)) || g.Scope == fsm.ScopeOfClass(n.state.KeyRecord(one.Key).Class)) {
 			return ""
 		}

@@ -165,16 +165,16 @@ var Rules = []Rule{
 		}},
 	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "a thief has them, and they are not reported; key get of the compromised key names them", Next: "conclave help stolen-key",
 		what: func(f Facts) string {
-			return count(fsm.CountStolenTwins(f.State), "key is", "keys are", "the same as a compromised one")
+			return count(f.State.Compromises().CountTwins(), "key is", "keys are", "the same as a compromised one")
 		}},
 	{Name: "issuers-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "what they issue ends early, and then they issue nothing", Next: "conclave ca list",
 		what: func(f Facts) string {
-			return count(fsm.IssuersOf(f.State).CountEnding(f.Now.Add(keysWithin)),
+			return count(f.State.Issuers().CountEnding(f.Now.Add(keysWithin)),
 				"certificate authority needs", "certificate authorities need", "the next certificate")
 		}},
 	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
 		what: func(f Facts) string {
-			return count(fsm.IssuersOf(f.State).CountDistrusted(), "certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")
+			return count(f.State.Issuers().CountDistrusted(), "certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")
 		}},
 	{Name: "rotations-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute, Why: "keys are used for longer than is allowed; the cluster rotates only while it is unsealed", Next: "conclave status",
 		what: func(f Facts) string {
@@ -320,7 +320,7 @@ func compromised(f Facts) string {
 		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
 	}
 	n := 0
-	for k := range fsm.Named(f.State, "", "", false, func(fsm.KeyName) bool { return true }) {
+	for k := range f.State.KeyRecords("", "", false, func(fsm.KeyName) bool { return true }) {
 		if slices.ContainsFunc(k.Versions, recent) {
 			n++
 		}

@@ -15,7 +15,7 @@ const gracePatience = 4 * time.Second
 // awaitBarrier returns when the restriction at index is in force on every node and the log says so. If the context ends first, or a grace holds it,
 // it returns *PendingError with the nodes that are missing; the barrier is completed all the same.
 func (p *Plane) awaitBarrier(ctx context.Context, index uint64) error {
-	if len(fsm.GracesOf(p.State()).Holding(index)) > 0 {
+	if len(p.State().Graces().Holding(index)) > 0 {
 		patient, cancel := context.WithTimeout(ctx, gracePatience)
 		defer cancel()
 		if slow, is := errors.AsType[*PendingError](p.awaitLeases(patient, index)); is && ctx.Err() == nil {
@@ -33,7 +33,7 @@ func (p *Plane) awaitBarrier(ctx context.Context, index uint64) error {
 
 // held is *PendingError if graces hold the restriction at index.
 func (p *Plane) held(index uint64) error {
-	held := &PendingError{Index: index, Graces: GracesOf(fsm.GracesOf(p.State()).Holding(index))}
+	held := &PendingError{Index: index, Graces: GracesOf(p.State().Graces().Holding(index))}
 	for _, g := range held.Graces {
 		held.Pending = append(held.Pending, g.Node)
 	}
@@ -47,13 +47,13 @@ func (p *Plane) held(index uint64) error {
 func (p *Plane) awaitKey(ctx context.Context, cmd fsm.Command) error {
 	s := p.State()
 	k := s.Concerned(cmd).Key
-	if k == nil || fsm.GracesOf(s).HeldKey(k.Name) == 0 {
+	if k == nil || s.Graces().HeldKey(k.Name) == 0 {
 		return nil
 	}
-	index := fsm.GracesOf(s).HeldKey(k.Name)
+	index := s.Graces().HeldKey(k.Name)
 	patient, cancel := context.WithTimeout(ctx, gracePatience)
 	defer cancel()
-	_, _ = p.Replica.WaitFor(patient, func(s *fsm.State) bool { return len(fsm.GracesOf(s).Holding(index)) == 0 }) // held says how it ended
+	_, _ = p.Replica.WaitFor(patient, func(s *fsm.State) bool { return len(s.Graces().Holding(index)) == 0 }) // held says how it ended
 	return p.held(index)
 }
 
@@ -77,7 +77,7 @@ func (p *Plane) awaitLeases(ctx context.Context, index uint64) error {
 
 // holders divides the graces that hold a restriction into those whose processes have told this leader that they have applied it, and the others.
 func (p *Plane) holders(index uint64) (heard []fsm.Holder, silent []*fsm.Grace) {
-	for _, g := range fsm.GracesOf(p.State()).Holding(index) {
+	for _, g := range p.State().Graces().Holding(index) {
 		if p.Proposer.Applied(g.Node, g.Boot) >= index {
 			heard = append(heard, fsm.Holder{Node: g.Node, Boot: g.Boot})
 		} else {

@@ -64,8 +64,8 @@ type Grace struct {
 func Holding(s *fsm.State) []Grace {
 	var holders []*fsm.Grace
 	most := map[fsm.NodeID]int{}
-	for _, g := range fsm.GracesOf(s).All() {
-		if n, _ := fsm.GracesOf(s).Held(g); n > 0 {
+	for _, g := range s.Graces().All() {
+		if n, _ := s.Graces().Held(g); n > 0 {
 			holders, most[g.Node] = append(holders, g), max(most[g.Node], n)
 		}
 	}

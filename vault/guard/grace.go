@@ -12,7 +12,7 @@ func (g *Guard) grace(v verdict) lease.Lease {
 	if v.req.Op != fsm.OpDecrypt || v.req.PartOf != "" || v.sel.exception || g.cfg.Elapsed == nil { // an exception needs the lifecycle log
 		return lease.Lease{}
 	}
-	held, length := fsm.GracesOf(v.state).Allows(g.cfg.Node, g.cfg.Boot, v.req.Caller.ID, v.class)
+	held, length := v.state.Graces().Allows(g.cfg.Node, g.cfg.Boot, v.req.Caller.ID, v.class)
 	if held == nil || g.graceEnded.Load() || g.cfg.Disputed != nil && g.cfg.Disputed() {
 		return lease.Lease{}
 	}

@@ -45,7 +45,7 @@ func parseChain(c fsm.Chain) (authority, error) {
 
 // authority is the one that issues now.
 func (i Issuer) authority(now time.Time) (authority, error) {
-	c, has := fsm.IssuersOf(i.State).Signing(i.Key)
+	c, has := i.State.Issuers().Signing(i.Key)
 	switch {
 	case !has:
 		return authority{}, fmt.Errorf("%w: %s has no certificate yet; see: conclave help ca", guard.ErrKeyState, i.Key)
@@ -56,8 +56,8 @@ func (i Issuer) authority(now time.Time) (authority, error) {
 		return authority{}, fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	by, err := parseChain(c)
-	by.notAfter = fsm.IssuersOf(i.State).End(i.Record, c).Time()
-	if above := fsm.IssuersOf(i.State).CompromisedAbove(c); above != nil {
+	by.notAfter = i.State.Issuers().End(i.Record, c).Time()
+	if above := i.State.Issuers().CompromisedAbove(c); above != nil {
 		by.exposed = fmt.Sprintf("version %d of %s, which stands above %s, is compromised, and verifiers will cease to trust it; an administrator has %[3]s certified anew: conclave ca create", above.Version, above.Key, i.Key)
 	}
 	return by, err
@@ -99,7 +99,7 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 			return nil, invalid("version %d of %s is called %s, and keeps that name; for another one rotate the key first", chain.Version, i.Key, was.chain[0].Subject)
 		}
 	}
-	issuers, signers := fsm.IssuersOf(i.State), []fsm.KeyName{i.Key} // a new root has signed its own certificate, and is not listed yet
+	issuers, signers := i.State.Issuers(), []fsm.KeyName{i.Key} // a new root has signed its own certificate, and is not listed yet
 	for _, other := range issuers.All() {
 		if other.Key != i.Key {
 			signers = append(signers, other.Key)
@@ -248,7 +248,7 @@ func (a Authority) installable(s *fsm.State) error {
 	if k == nil {
 		return nil
 	}
-	had, _ := fsm.IssuersOf(s).Of(a.Key).Chain(k.Primary)
+	had, _ := s.Issuers().Of(a.Key).Chain(k.Primary)
 	if err := had.Stands(s); err != nil {
 		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}

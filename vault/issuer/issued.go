@@ -37,7 +37,7 @@ func (i Issuer) certificate(serial string) (Certificate, error) {
 	if f.read == nil {
 		return Certificate{}, fmt.Errorf("%w: %s issues %s, which are not recorded one by one, nor revoked", guard.ErrWrongKey, i.Key, i.Record.Issues)
 	}
-	c := Certificate{Issued: fsm.IssuersOf(i.State).Issued(i.Key, f.serial(serial)), Index: i.State.Applied()}
+	c := Certificate{Issued: i.State.Issuers().Issued(i.Key, f.serial(serial)), Index: i.State.Applied()}
 	if c.Issued == nil {
 		return Certificate{}, fmt.Errorf("%w: %s has issued no certificate with the serial number %.60q, or it has ended; see conclave ca certificates %[2]s", guard.ErrNotFound, i.Key, serial)
 	}
@@ -68,7 +68,7 @@ func (i Issuer) doubts(version fsm.Version) string {
 	if !v.CompromisedAt.IsZero() {
 		return fmt.Sprintf("version %d of %s, which has signed it, is compromised: get a new one", version, i.Key)
 	}
-	issuers := fsm.IssuersOf(i.State)
+	issuers := i.State.Issuers()
 	switch next, has := issuers.Signing(i.Key); {
 	case !has || next.Version == version: // a new one would be no better
 	case v.State != fsm.StateActive && v.State != fsm.StateSuspended:
@@ -99,7 +99,7 @@ func (k *Keeper) Certificates(ctx context.Context, c policy.Principal, name fsm.
 	part := strings.ToLower(f.Named)
 	address, _ := normalIP(strings.TrimPrefix(part, "ip:"))
 	named := func(n string) bool { return strings.Contains(strings.ToLower(n), part) || n == "ip:"+address }
-	for one := range fsm.IssuersOf(i.State).IssuedBy(name, after) {
+	for one := range i.State.Issuers().IssuedBy(name, after) {
 		if one.NotAfter.Before(now) || f.Revoked && !one.Revoked() || f.EndsWithin != 0 && one.NotAfter.After(now.Add(f.EndsWithin)) ||
 			f.Named != "" && !slices.ContainsFunc(one.Names, named) {
 			continue
@@ -146,7 +146,7 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		if i, err = issuerOf(s, r.Issuer); err == nil {
 			target, err = r.target(i)
 		}
-		if own := fsm.IssuersOf(s).Issued(r.Issuer, target.Serial); own == nil || own.By != c.ID {
+		if own := s.Issuers().Issued(r.Issuer, target.Serial); own == nil || own.By != c.ID {
 			return cmp.Or(denied, err)
 		}
 		return err
@@ -176,7 +176,7 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	if denied != nil {
 		holder = c.ID
 	}
-	for other := range fsm.IssuersOf(i.State).IssuedBy(i.Key, "") {
+	for other := range i.State.Issuers().IssuedBy(i.Key, "") {
 		if !done.EndsKey() || other.Subject != done.Subject || other.Revoked() || holder != "" && other.By != holder {
 			continue
 		}

@@ -67,7 +67,7 @@ func invalid(format string, args ...any) error {
 }
 
 func issuerOf(s *fsm.State, name fsm.KeyName) (Issuer, error) {
-	i := Issuer{fsm.IssuersOf(s).Of(name), s.KeyRecord(name), s, &survey{state: s}}
+	i := Issuer{s.Issuers().Of(name), s.KeyRecord(name), s, &survey{state: s}}
 	switch {
 	case i.Record == nil || i.Record.Destroyed():
 		return i, fmt.Errorf("%w: there is no issuer %q; see conclave ca list", guard.ErrNotFound, name)
@@ -137,7 +137,7 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 		return nil, "", 0, err
 	}
 	shared := &survey{state: s}
-	for _, one := range fsm.IssuersOf(s).All() {
+	for _, one := range s.Issuers().All() {
 		if string(one.Key) <= after || policy.Authorize(s, c, fsm.ReadKey, s.OfKey(one.Key)) != nil {
 			continue
 		}
@@ -292,10 +292,10 @@ func (k *Keeper) record(ctx context.Context, c policy.Principal, id fsm.RequestI
 // admits refuses a key that was reported stolen, before an approval is spent on it. The state machine decides again about one that a revocation has reported.
 // Spki is nil for a key that has no such form.
 func (i Issuer) admits(draft *fsm.Issued, spki []byte, c policy.Principal) error {
-	if fsm.Stolen(i.State, sha256.Sum256(spki)) {
+	if i.State.Compromises().Stolen(sha256.Sum256(spki)) {
 		return fmt.Errorf("%w: the key that is to be certified is recorded as compromised here: make another key", guard.ErrKeyState)
 	}
-	if err := fsm.IssuersOf(i.State).Banned(draft, c.ID); err != nil {
+	if err := i.State.Issuers().Banned(draft, c.ID); err != nil {
 		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	return nil

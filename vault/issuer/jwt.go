@@ -145,7 +145,7 @@ func (k *Keeper) IssueJWT(ctx context.Context, c policy.Principal, o Order) (Tok
 	}
 	// No entry of the log compares the template, so this does: who was told that it has changed must see no token by the old one.
 	err = k.settled(ctx, j.Key, func(s *fsm.State) error {
-		now := fsm.IssuersOf(s).Of(j.Key)
+		now := s.Issuers().Of(j.Key)
 		if template, _ := now.Template(o.Template); template.Revision != j.template.Revision || now.URL != j.URL {
 			return &control.Refused{Code: fsm.CodeConflict, Message: fmt.Sprintf("template %s or the address of %s was changed meanwhile, and nothing was issued: ask again", o.Template, j.Key)}
 		}

@@ -80,7 +80,7 @@ func (k *Keeper) publishedX509(ctx context.Context, i Issuer, file string, query
 		return Document{ContentType: "application/ocsp-response", Body: body}, err
 	}
 	stem, form, _ := strings.Cut(strings.TrimPrefix(file, "-/"), ".")
-	chain, has := fsm.IssuersOf(i.State).Signing(i.Key)
+	chain, has := i.State.Issuers().Signing(i.Key)
 	n, err := strconv.ParseUint(stem, 10, 32)
 	if err == nil {
 		chain, has = i.Chain(fsm.Version(n))

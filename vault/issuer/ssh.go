@@ -262,7 +262,7 @@ func (k *Keeper) publishedSSH(ctx context.Context, i Issuer, file string, _ []by
 		return Document{}, err
 	}
 	now, needed, serials := fsm.TimeOf(k.now(ctx)), map[fsm.Version]bool{}, map[fsm.Version][]byte{}
-	for c := range fsm.IssuersOf(i.State).IssuedBy(i.Key, "") {
+	for c := range i.State.Issuers().IssuedBy(i.Key, "") {
 		if !c.Revoked() {
 			needed[c.Version] = needed[c.Version] || c.NotAfter.After(now)
 		} else if serial, err := strconv.ParseUint(c.Serial, 10, 64); err == nil && serial != 0 { // with 0 sshd would refuse the list, and so everybody

@@ -113,7 +113,7 @@ func (k *Keeper) revocationList(ctx context.Context, i Issuer, chain fsm.Chain) 
 			return nil, err
 		}
 		list := &x509.RevocationList{Number: number, ThisUpdate: at, NextUpdate: at.Add(crlLife)}
-		for c := range fsm.IssuersOf(i.State).IssuedBy(i.Key, "") {
+		for c := range i.State.Issuers().IssuedBy(i.Key, "") {
 			if serial, ok := new(big.Int).SetString(c.Serial, 16); ok && c.Revoked() && c.Version == chain.Version && c.NotAfter.Time().Add(crlLife).After(at) {
 				list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: c.RevokedAt.Time(), ReasonCode: c.Cause.Code()})
 			}
@@ -134,7 +134,7 @@ func (k *Keeper) answerOCSP(ctx context.Context, i Issuer, query []byte) ([]byte
 	}
 	var c *fsm.Issued
 	err = k.settled(ctx, i.Key, func(s *fsm.State) error { // it may have been issued a moment ago, through another node
-		if c = fsm.IssuersOf(s).Issued(i.Key, r.SerialNumber.Text(16)); c == nil {
+		if c = s.Issuers().Issued(i.Key, r.SerialNumber.Text(16)); c == nil {
 			return guard.ErrNotFound
 		}
 		return nil

@@ -57,7 +57,7 @@ func TestAnAuthorityBelowAStolenOneIsCounted(t *testing.T) {
 	p := newPKI(t)
 	counts := func(want int) {
 		t.Helper()
-		if got := fsm.IssuersOf(p.Node("n1").Control.State()).CountDistrusted(); got != want {
+		if got := p.Node("n1").Control.State().Issuers().CountDistrusted(); got != want {
 			t.Errorf("%d are counted, want %d", got, want)
 		}
 	}

@@ -64,7 +64,7 @@ func (e *endings) note(c *fsm.Issued, now fsm.Time) {
 func (v *survey) certifying(key fsm.Fingerprint) []*fsm.Issued {
 	if v.certified == nil {
 		v.certified = map[fsm.Fingerprint][]*fsm.Issued{}
-		for c := range fsm.IssuersOf(v.state).Unexpired() {
+		for c := range v.state.Issuers().Unexpired() {
 			v.certified[c.Subject] = append(v.certified[c.Subject], c)
 		}
 	}
@@ -96,7 +96,7 @@ func (v *survey) trusts() []trust {
 
 // signed has for each key the authorities that it has certified. On its way it notes those that have ended.
 func (v *survey) signed() map[fsm.Fingerprint][]link {
-	all, issuers := map[fsm.Fingerprint][]link{}, fsm.IssuersOf(v.state)
+	all, issuers := map[fsm.Fingerprint][]link{}, v.state.Issuers()
 	for _, one := range issuers.All() {
 		for _, chain := range one.Chains {
 			for links := linksOf(chain.Certificates); len(links) > 1; links = links[1:] {
@@ -147,7 +147,7 @@ func (v *survey) admitting(key fsm.Fingerprint) (all []string) {
 
 // refuses reports whether a rule lets nobody in below a key. A provider's server is verified by TLS alone.
 func (v *survey) refuses(t trust, key fsm.Fingerprint) bool {
-	return t.Provider == nil && fsm.Stolen(v.state, key)
+	return t.Provider == nil && v.state.Compromises().Stolen(key)
 }
 
 // Believing lists the rules and the providers that believe a version of a key as an authority. It may be an ordinary key here.
@@ -220,7 +220,7 @@ func TrustWarnings(s *fsm.State) map[string]string {
 
 // against says why an authority's key must not be believed; empty if nothing is known.
 func (v *survey) against(key fsm.Fingerprint) string {
-	if fsm.ReportedCompromised(v.state, key) {
+	if v.state.Compromises().Reported(key) {
 		return "has a key that is recorded as compromised"
 	}
 	if at, ended := v.ended.at[key]; ended {

@@ -15,7 +15,7 @@ import (
 // ByVersion has the gravest thing against each version. Urgent has what somebody must act on: the warning of the version that issues now, those of
 // stolen versions that are still believed, and one for each revoked authority below that is still believed.
 func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
-	issuers := fsm.IssuersOf(i.State)
+	issuers := i.State.Issuers()
 	signing, _ := issuers.Signing(i.Key)
 	byVersion = map[fsm.Version]string{}
 	for _, v := range i.Record.Versions {
@@ -87,7 +87,7 @@ func (i Issuer) revokedInVain(c *fsm.Issued) string {
 
 // stands reports whether its issuer has revoked neither a certificate nor the key in it.
 func (i Issuer) stands(c *fsm.Issued) bool {
-	return !c.Revoked() && fsm.IssuersOf(i.State).Banned(c, "") == nil
+	return !c.Revoked() && i.State.Issuers().Banned(c, "") == nil
 }
 
 func notRevoked(c *fsm.Issued) string {
@@ -108,7 +108,7 @@ func signsStatus(s *fsm.State, c *fsm.Issued) bool {
 }
 
 func (i Issuer) flaw(v fsm.KeyVersion) string {
-	issuers := fsm.IssuersOf(i.State)
+	issuers := i.State.Issuers()
 	c, _ := i.Chain(v.Version)
 	switch revoked, compromised := issuers.RevokedAbove(c), issuers.CompromisedAbove(c); {
 	case !v.CompromisedAt.IsZero():

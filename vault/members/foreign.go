@@ -122,7 +122,7 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 // Short numbers do not count, because another issuer may have given the same one to a client.
 func ofAuthority(s *fsm.State, order fsm.DenyForeign) bool {
 	const unique = 16 // hex digits: 64 random bits
-	serial, issuers := pki.SerialOf(order.Serial), fsm.IssuersOf(s)
+	serial, issuers := pki.SerialOf(order.Serial), s.Issuers()
 	if len(serial) < unique {
 		return false
 	}

@@ -279,9 +279,9 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		return "", fmt.Errorf("%w: serial %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
 	case p.ID != fsm.ActorOf(s.ClusterID(), rec.Role, rec.Name):
 		return "", fmt.Errorf("%w: serial %s was issued to somebody else", ErrUnauthenticated, p.Serial)
-	case fsm.Stolen(s, p.Key) || rec.Token != nil && fsm.Stolen(s, rec.Token.Terms.ClientKey):
+	case s.Compromises().Stolen(p.Key) || rec.Token != nil && s.Compromises().Stolen(rec.Token.Terms.ClientKey):
 		return "", errStolen
-	case fsm.Stolen(s, rec.Session().Signer):
+	case s.Compromises().Stolen(rec.Session().Signer):
 		return "", fmt.Errorf("%w: the provider's key that signed for your session is recorded as compromised here; when it has a new one: conclave login", ErrUnauthenticated)
 	}
 	if a := s.Foreign().Vouching(p.ID); a != nil { // at feature level 1 a denial in another case ends no session
@@ -322,16 +322,16 @@ func vouched(s *fsm.State, p Principal) error {
 
 var errStolen = fmt.Errorf("%w: the client's key is recorded as compromised here; get a credential for a new key", ErrUnauthenticated)
 
-// Unstolen refuses a foreign client whose key, or that of an authority above him, is stolen: see fsm.Stolen.
+// Unstolen refuses a foreign client whose key, or that of an authority above him, is stolen: see fsm.Compromises.
 func Unstolen(s *fsm.State, p Principal) error {
-	if !fsm.AnyCompromised(s) {
+	if !s.Compromises().Any() {
 		return nil
 	}
-	if fsm.Stolen(s, p.Key) {
+	if s.Compromises().Stolen(p.Key) {
 		return errStolen
 	}
 	for text := range strings.SplitSeq(string(p.Above), "\n") {
-		if key, ok := fsm.ParseFingerprint(text); ok && fsm.Stolen(s, key) {
+		if key, ok := fsm.ParseFingerprint(text); ok && s.Compromises().Stolen(key) {
 			return fmt.Errorf("%w: the key of an authority above the certificate is recorded as compromised here (sha256:%s); get a certificate that is not below it", ErrUnauthenticated, key)
 		}
 	}

@@ -161,7 +161,7 @@ func (k *Keeper) RunFloor(ctx context.Context) error {
 
 func (k *Keeper) raiseFloor(ctx context.Context) error {
 	s := k.plane.State()
-	least, own, need := s.Cluster().Floor.Leaf+fsm.MinFloorStep, k.offer(s), fsm.ReceiptsNeeded(s)
+	least, own, need := s.Cluster().Floor.Leaf+fsm.MinFloorStep, k.offer(s), s.ReceiptsNeeded()
 	if own < least {
 		return nil
 	}

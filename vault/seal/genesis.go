@@ -63,7 +63,7 @@ func (k *Keeper) StartGenesis(ctx context.Context, c policy.Principal, id fsm.Re
 	return k.startDealing(ctx, c, id, []any{threshold, custodians, ttl, exception}, func(d opening) fsm.Command {
 		return fsm.StartGenesis{
 			ID: d.id, Nonce: d.nonce, Dealer: k.plane.Node, DealerBoot: k.plane.Boot, DealerCommitment: d.commitment, TTL: cmp.Or(ttl, DefaultCeremony),
-			Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: fsm.Eligible(s), Exception: exception},
+			Roster: fsm.Roster{Version: 1, ClusterID: s.Cluster().ID, Threshold: threshold, Custodians: custodians, Nodes: s.Eligible(), Exception: exception},
 		}
 	})
 }

@@ -66,7 +66,7 @@ func (k *Keeper) signView(ctx context.Context, q viewQuery) (SignedView, error) 
 	if len(q.Nonce) != viewNonceSize {
 		return SignedView{}, fmt.Errorf("%w: a nonce of %d bytes, %d are needed", control.ErrInvalid, len(q.Nonce), viewNonceSize)
 	}
-	v := fsm.ViewOf(k.plane.Node, s)
+	v := s.View(k.plane.Node)
 	digest := sha256.Sum256(fsm.ViewMessage(s.ClusterID(), q.Nonce, v))
 	signature, err := k.cfg.Token.Identity().Sign(rand.Reader, digest[:], crypto.SHA256)
 	if err != nil {

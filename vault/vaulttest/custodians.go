@@ -98,7 +98,7 @@ func (c *Cluster) Enrol() {
 	c.t.Helper()
 	v, ctx := c.started[0], c.t.Context()
 	next, _ := v.Replica.State().Roster()
-	next.Version, next.Previous, next.Nodes, next.Signatures = next.Version+1, fsm.RosterHash(next), fsm.Eligible(v.Replica.State()), nil
+	next.Version, next.Previous, next.Nodes, next.Signatures = next.Version+1, fsm.RosterHash(next), v.Replica.State().Eligible(), nil
 	message := fsm.RosterMessage(fsm.RosterHash(next))
 	first := c.Custodians[0]
 	open, _, err := v.Seal.StartRoster(ctx, c.Admin, Request(), next, first.Name(), first.Sign(message))

@@ -40,7 +40,7 @@ func says(t *testing.T, c *cluster, key crypto.Signer, nonce []byte, v fsm.View)
 func TestAStolenMachineGetsNoShare(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2", "n3"), newPeople(t, "alice", "bob")
 	hold(t, c, 2, p)
-	stolen, then := c.Node("n3").Token.Identity(), fsm.ViewOf("n3", c.state())
+	stolen, then := c.Node("n3").Token.Identity(), c.state().View("n3")
 	then.Index = 1 << 60 // as if it were the newest
 	c.remove(t, "n3")
 	unseal := func() error {
@@ -102,7 +102,7 @@ func TestOldAnswersAreRefused(t *testing.T) {
 	}
 	for key, want := range map[crypto.Signer]string{former: "Only 1 of the 3 nodes", now: ""} {
 		c.views = func(nonce []byte, r *vaultpb.GetViewsReply) {
-			r.Views = append(r.Views[:1], says(t, c, key, nonce, fsm.ViewOf("n3", c.state())))
+			r.Views = append(r.Views[:1], says(t, c, key, nonce, c.state().View("n3")))
 		}
 		if err := unseal(); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || len(c.given) > 0) {
 			t.Errorf("%v, want %q; shares for %q", err, want, c.given)
@@ -132,7 +132,7 @@ func TestAnOlderRosterIsRefused(t *testing.T) {
 	c.views = func(nonce []byte, r *vaultpb.GetViewsReply) { // every node of the first roster was stolen since
 		r.Views = nil
 		for _, id := range []fsm.NodeID{"n1", "n2"} {
-			then := fsm.ViewOf(id, c.state())
+			then := c.state().View(id)
 			then.Roster = fsm.RosterHash(c.state().Rosters()[0])
 			r.Views = append(r.Views, says(t, c, c.Node(id).Token.Identity(), nonce, then))
 		}

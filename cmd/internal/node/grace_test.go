@@ -56,7 +56,7 @@ func (w *world) graced(size int, length time.Duration) *graced {
 		g.sealed[name] = out.Bytes
 	}
 	time.Sleep(2 * waitTime) // of the bubble's clock: long after the election
-	if n := len(fsm.GracesOf(first.replica.State()).All()); n != size {
+	if n := len(first.replica.State().Graces().All()); n != size {
 		w.t.Fatalf("%d of %d nodes have a grace", n, size)
 	}
 	return g
@@ -283,7 +283,7 @@ func TestANodeThatIsStoppedOrBackHoldsNothingUp(t *testing.T) {
 		g.fast(first, fsm.RemoveNode{Node: "n4"})
 		w.stop("n4")
 		g.fast(first, fsm.SealCluster{})
-		if left := fsm.GracesOf(first.replica.State()).All(); len(left) != 0 {
+		if left := first.replica.State().Graces().All(); len(left) != 0 {
 			t.Errorf("a sealed cluster has graces: %+v", left[0])
 		}
 	})
@@ -399,8 +399,8 @@ func TestWithoutSuchAClassNothingIsWritten(t *testing.T) {
 		time.Sleep(2 * time.Minute) // of the bubble's clock: for the reports of uses, and their anchors
 		before := w.leader().replica.Applied()
 		time.Sleep(6 * time.Minute)
-		if s := w.leader().replica.State(); s.Applied() != before || len(fsm.GracesOf(s).All()) != 0 {
-			w.t.Errorf("%d entries were written, and there are %d graces", s.Applied()-before, len(fsm.GracesOf(s).All()))
+		if s := w.leader().replica.State(); s.Applied() != before || len(s.Graces().All()) != 0 {
+			w.t.Errorf("%d entries were written, and there are %d graces", s.Applied()-before, len(s.Graces().All()))
 		}
 	}
 	inWorld(t, func(w *world) {

@@ -121,15 +121,15 @@ func (n *node) restrictionGauges(p metrics.Scrape, s *fsm.State, now fsm.Time) {
 	for _, b := range s.Barriers().Pending() {
 		waited = max(waited, now.Sub(b.At))
 	}
-	for _, g := range fsm.GracesOf(s).All() {
-		if held, oldest := fsm.GracesOf(s).Held(g); held > 0 {
+	for _, g := range s.Graces().All() {
+		if held, oldest := s.Graces().Held(g); held > 0 {
 			waited = max(waited, now.Sub(oldest))
 		}
 	}
 	p.Gauge("conclave_restriction_pending_seconds", "Age of the oldest order that is not yet in force on every node; 0 if there is none.", waited.Seconds())
 
 	var grace time.Duration
-	if g := fsm.GracesOf(s).Of(plane.Node, plane.Boot); g != nil && plane.MayUse(s) == nil {
+	if g := s.Graces().Of(plane.Node, plane.Boot); g != nil && plane.MayUse(s) == nil {
 		grace = max(0, g.Length-(plane.Elapsed()-g.Asked))
 	}
 	p.Gauge("conclave_grace_seconds", "For how long this node would still decrypt without a quorum, by the class that allows it longest; 0: not at all.", grace.Seconds())

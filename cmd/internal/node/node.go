@@ -241,7 +241,7 @@ func (n *node) members() []cluster.Member {
 	for _, m := range s.Nodes() {
 		all = append(all, cluster.Member{
 			ID: cluster.NodeID(m.ID), Addr: m.ClusterAddr, Key: m.IdentityKey,
-			Datacenter: m.Datacenter, Witness: m.Witness, Guest: fsm.Guest(s, m),
+			Datacenter: m.Datacenter, Witness: m.Witness, Guest: s.IsGuest(m),
 			Withheld: m.DrainedAt != 0, Drained: m.DrainedAt != 0 && m.RemovedAt == 0 && s.Barriers().LeasesOver(m.DrainedAt), Leaving: m.RemovedAt,
 			Incumbent: m.UnsealedBoot, Since: m.UnsealedAt,
 		})
