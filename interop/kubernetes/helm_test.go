@@ -151,6 +151,7 @@ type release struct {
 	pods   []*corev1.Pod
 	domain string // of the pods' names
 	api    string // where the first pod's port for clients is published
+	rolls  bool   // the controller deletes the pods of an old revision
 }
 
 // install takes what Helm has rendered.
@@ -173,7 +174,7 @@ func (r *release) install() {
 	if r.domain == "" || set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement {
 		r.t.Fatal("pods that are not ready would have no names, or would keep the next from starting")
 	}
-	r.pods = podsOf(set)
+	r.pods, r.rolls = podsOf(set), set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType
 	r.syncAll()
 }
 
@@ -277,6 +278,13 @@ func TestTheChartRuns(t *testing.T) {
 		decrypts()
 	}
 
+	t.Log("an upgrade while a lower pod is down: a rolling update would delete the highest pod")
+	r.upgradeDuringOutage(s, "conclave-1", "conclave-2")
+	decrypts()
+	t.Log("an upgrade without a quorum: a rolling update would delete every unready pod")
+	r.upgradeDuringOutage(s, "conclave-1 conclave-2", "conclave-0")
+	decrypts()
+
 	t.Log("a pod without a quorum is alive, and not ready")
 	s.Run(t, "kubectl delete pod conclave-1 conclave-2")
 	rig.Eventually(t, "the end of the lease", func() error {
@@ -306,6 +314,22 @@ mkdir -m 700 join; conclave node token conclave-2 --out join/conclave-2; kubectl
 	s.Run(t, `key=$(kubectl exec conclave-2 -- /conclave health --config /etc/conclave/node.yaml --field fingerprint)
 conclave ceremony roster --admit conclave-2 --key "$key" `+custodians+`
 conclave ceremony unseal `+custodians)
+	r.alive(true, r.pods...)
+}
+
+// upgradeDuringOutage stops some pods, and plays the controller, whose rolling update would delete the pod next.
+// The manual's procedure must leave that pod alone too, and all pods must serve again without custodians.
+func (r *release) upgradeDuringOutage(s *rig.Shell, down, next string) {
+	r.t.Helper()
+	rig.Eventually(r.t, "the restart keys", func() error { return restartKeysAreKept(s) })
+	s.Run(r.t, "kubectl delete pod "+down)
+	if r.rolls {
+		s.Run(r.t, "kubectl delete pod "+next)
+	}
+	if said := s.Refuses(r.t, "conclave node can-restart "+next); !strings.Contains(said, "do not restart node "+next) {
+		r.t.Fatal(said)
+	}
+	r.syncAll()
 	r.alive(true, r.pods...)
 }
 

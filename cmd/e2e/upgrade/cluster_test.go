@@ -150,11 +150,17 @@ func (c *cluster) everyNode(what string, meets func(n, first *vaultpb.NodeStatus
 	})
 }
 
-// restartable waits until another node holds this one's restart key.
+// restartable waits until the other nodes hold this one's restart key, and the manual's check allows a restart.
 func (c *cluster) restartable(n *node) {
 	c.t.Helper()
 	c.everyNode(n.ID+" can restart without custodians", func(is, _ *vaultpb.NodeStatus) bool {
 		return is.GetId() != n.ID || len(is.GetRestartKeepers()) == len(c.nodes)-1
+	})
+	eventually(c.t, "can-restart allows "+n.ID, func() error {
+		if r := c.new.run("node can-restart " + n.ID); r.code != 0 {
+			return errors.New(r.stderr)
+		}
+		return nil
 	})
 }
 
