@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -23,7 +23,7 @@ func TestTokensAndTheAgent(t *testing.T) {
 	c := dev(t)
 	admin := c.admin
 	admin.dir = t.TempDir()
-	admin.bash(t, "trap 'kill %1; wait' EXIT; echo hello >message\n"+strings.Join(manual(t, "tokens.md").commands, "\n"))
+	admin.bash(t, "trap 'kill %1; wait' EXIT; echo hello >message\n"+manualtest.Open(t, "tokens.md").Script())
 	admin.refuses(t, 4, "was revoked", "sign", "store/invoices", "--in", "message", "--token-file", "shop.token")
 
 	admin.ok(t, "pki", "issue", "--role", "user", "--name", "shop", "--ttl", "60s", "--returning")

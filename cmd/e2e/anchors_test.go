@@ -6,10 +6,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // TestACutOffEndIsProven plays the part of audit.md that needs an anchor, and so takes a minute. Then somebody cuts a use off a node's log.
@@ -17,7 +18,7 @@ func TestACutOffEndIsProven(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := devAt(t, dir)
-	n, who, book := c.nodes[0], c.admin, manual(t, "audit.md")
+	n, who, book := c.nodes[0], c.admin, manualtest.Excerpt(t, "audit.md", "usage verify --data-dir data --node n1", "")
 	who.dir = t.TempDir()
 	who.ok(t, "key", "create", "payments/eu", "--algorithm", "ed25519")
 	file0 := filepath.Join(n.data(), "usage", "00000000000000000000.seg")
@@ -31,23 +32,21 @@ func TestACutOffEndIsProven(t *testing.T) {
 		return nil
 	})
 
-	book.commands = book.commands[slices.IndexFunc(book.commands, func(c string) bool { return strings.Contains(c, "--node n1") }):]
 	here := []string{"--data-dir data", "--data-dir " + n.data(), "n1", n.id}
-	online := book.next("usage verify", here...)
+	online := book.Args("usage verify", here...)
 	eventually(t, 3*time.Minute, "there is an anchor", func() error {
 		if o := who.run(t, online...); o.code != 0 || !strings.Contains(o.out, "whole as far as it is anchored") {
 			return errors.New(o.out + o.errors)
 		}
 		return nil
 	})
-	who.ok(t, book.next("log export")...)
-	offline := book.next("usage verify", here...)
+	who.ok(t, book.Args("log export")...)
+	offline := book.Args("usage verify", here...)
 	who.at().ok(t, offline...)
-	if o := who.ok(t, book.next("usage list")...); !regexp.MustCompile(`usage.list .*ListUses`).MatchString(o.out) {
+	if o := who.ok(t, book.Args("usage list")...); !regexp.MustCompile(`usage.list .*ListUses`).MatchString(o.out) {
 		t.Errorf("reads:\n%s", o.out)
 	}
-	who.ok(t, book.next("usage list")...)
-	book.done()
+	who.ok(t, book.Args("usage list")...)
 	who.exits(t, 1, "usage", "verify", "--data-dir", c.nodes[1].data(), "--node", n.id, "--log", "anchors.jsonl")
 	forged := file(t, []byte(strings.Replace(string(read(t, filepath.Join(who.dir, "anchors.jsonl"))), "usage.anchor", "usage.anchoR", 1)))
 	who.refuses(t, 1, "the text does not say what the record says", "usage", "verify", "--data-dir", n.data(), "--node", n.id, "--log", forged)

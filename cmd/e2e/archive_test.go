@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // TestArchive plays the page on archives. One node writes to a directory that is absent at first, and one to rclone. In the end the cluster is lost, and the archives have every use.
 func TestArchive(t *testing.T) {
 	t.Parallel()
-	c, book := unfounded(t, "ceremony"), manual(t, "archive.md")
+	c, book := unfounded(t, "ceremony"), manualtest.Excerpt(t, "archive.md", "", "log list --action log.floor")
 	root, remote := filepath.Join(t.TempDir(), "archive"), t.TempDir()
 	page := strings.NewReplacer("/mnt/archive/conclave", root, "store:conclave", remote, "720h", "1s", "1h", "1s").Replace(string(read(t, "../manual/archive.md")))
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, 2)
@@ -65,7 +66,7 @@ func TestArchive(t *testing.T) {
 		})
 	}
 	for _, command := range []string{"status", "health", "doctor"} {
-		shows("the warnings", book.next(command, "n1.yaml", n.config()), `usage log is full in about \d+ (days|hours)`, "archive is behind")
+		shows("the warnings", book.Args(command, "n1.yaml", n.config()), `usage log is full in about \d+ (days|hours)`, "archive is behind")
 	}
 
 	if err := os.Mkdir(root, 0o700); err != nil {
@@ -81,7 +82,7 @@ func TestArchive(t *testing.T) {
 	kill9(c.servers[n.id]) // it goes on from a file that has only its link, and while it is sealed
 	c.start(t, n)
 	c.back(t)
-	c.admin.ok(t, book.next("log-key", "n1.yaml", n.config())...)
+	c.admin.ok(t, book.Args("log-key", "n1.yaml", n.config())...)
 	folder := func(root string) (dir string) {
 		eventually(t, time.Minute, "the node's folder", func() error {
 			found, _ := filepath.Glob(filepath.Join(root, "m*"))
@@ -102,15 +103,14 @@ func TestArchive(t *testing.T) {
 	}
 
 	alone, here := c.admin.at(), []string{"archive/n1-5f0c2a9e", dir}
-	if got := alone.field(t, "first", book.next("usage verify", here...)...); got != "0" {
+	if got := alone.field(t, "first", book.Args("usage verify", here...)...); got != "0" {
 		t.Errorf("the archive begins with record %s", got)
 	}
-	uses := alone.ok(t, append(book.next("usage list", here...), "--key", busy)...).out
+	uses := alone.ok(t, append(book.Args("usage list", here...), "--key", busy)...).out
 	if got := len(regexp.MustCompile(busy[:8]+`.* done`).FindAllString(uses, -1)); got < callers*each { // more if a call was made again
 		t.Errorf("%d uses are listed: %.500s", got, uses)
 	}
-	verify, list := book.next("log verify", here...), book.next("log list", here...)
-	book.next("log list --action log.floor") // from here on: TestOldEventsLeave
+	verify, list := book.Args("log verify", here...), book.Args("log list", here...)
 	alone.ok(t, verify...)
 	for _, choice := range [][]string{{"--since", "1h"}, {"-n", "1"}, {"--subject", "later"}} {
 		if out := alone.ok(t, append(list, choice...)...).out; !strings.Contains(out, "later") || strings.Contains(out, "busy") != (choice[0] == "--since") {
@@ -127,11 +127,10 @@ func TestArchive(t *testing.T) {
 	spare, doc := &member{dir: filepath.Join(c.dir, "spare")}, c.docs[2]
 	doc.Node, doc.Join.TokenFile = "spare", ""
 	doc.write(t, spare)
-	rest := manual(t, "at-rest.md")
-	rest.commands = rest.commands[len(rest.commands)-3:]
+	rest := manualtest.Excerpt(t, "at-rest.md", "restore", "")
 	here = []string{"spare.yaml", spare.config(), "--rehearse", "--rehearse --log " + dir, "-of archive", "-of " + filepath.Join(dir, "usage"), "n1.log-key", "opened.log-key"}
-	c.answered(t, rest, c.admin.ok(t, rest.next("restore", here...)...))
-	c.admin.ok(t, rest.next("restore", here...)...)
+	c.answered(t, rest, c.admin.ok(t, rest.Args("restore", here...)...))
+	c.admin.ok(t, rest.Args("restore", here...)...)
 	alone.ok(t, "usage", "verify", "--data-dir", dir, "--log-key", "opened.log-key")
 
 	for log, command := range map[string][]string{"log": verify, "usage": {"usage", "verify", "--data-dir", dir}} {

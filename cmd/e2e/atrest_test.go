@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // logKey saves the key of a node's logs, and returns the file.
@@ -23,11 +25,11 @@ func TestLogsAtRest(t *testing.T) {
 	t.Parallel()
 	c := own(t, "ceremony", 0)
 	c.asOnThePages(t)
-	n, book := c.nodes[0], manual(t, "at-rest.md")
+	n, book := c.nodes[0], manualtest.Open(t, "at-rest.md")
 	archive, key := filepath.Join(c.admin.dir, "archive"), filepath.Join(c.admin.dir, "n1.log-key")
 	c.admin.at(n.api).ok(t, "sign", "payments/eu", "--in", file(t, []byte("a message")))
 	c.admin.ok(t, "backup", "save", "nightly.backup")
-	c.admin.ok(t, book.next("log-key", "n1.yaml", n.config())...)
+	c.admin.ok(t, book.Args("log-key", "n1.yaml", n.config())...)
 	mode(t, key, 0o600)
 	saved, pin := read(t, key), filepath.Join(c.secrets, n.id+".pin")
 	right := read(t, pin)
@@ -42,9 +44,9 @@ func TestLogsAtRest(t *testing.T) {
 	if err := os.CopyFS(archive, os.DirFS(filepath.Join(n.data(), "usage"))); err != nil {
 		t.Fatal(err)
 	}
-	c.admin.ok(t, book.next("usage verify")...)
-	c.admin.ok(t, book.next("usage verify")...)
-	list := book.next("usage list")
+	c.admin.ok(t, book.Args("usage verify")...)
+	c.admin.ok(t, book.Args("usage verify")...)
+	list := book.Args("usage list")
 	shows := func() error {
 		if o := c.admin.run(t, list...); !regexp.MustCompile(`m1 +sign +payments/eu`).MatchString(o.out) {
 			return fmt.Errorf("%s%s", o.out, o.errors)
@@ -63,9 +65,8 @@ func TestLogsAtRest(t *testing.T) {
 	spare, doc := &member{dir: filepath.Join(c.dir, "spare")}, c.docs[1]
 	doc.Node, doc.Join.TokenFile = "spare", ""
 	doc.write(t, spare)
-	c.answered(t, book, c.admin.ok(t, book.next("restore", "spare.yaml", spare.config())...))
-	c.admin.ok(t, book.next("restore", "spare.yaml", spare.config())...)
-	book.done()
+	c.answered(t, book, c.admin.ok(t, book.Args("restore", "spare.yaml", spare.config())...))
+	c.admin.ok(t, book.Args("restore", "spare.yaml", spare.config())...)
 	if err := shows(); err != nil || !bytes.Equal(read(t, key), saved) {
 		t.Errorf("custodians give another key, or: %v", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // advice is what a report prints about one check.
@@ -30,14 +32,13 @@ func TestCompliance(t *testing.T) {
 	ours, _, _ = strings.Cut(ours, "```")
 	p.write("ours.yaml", ours)
 
-	b := manual(t, "compliance.md")
+	b := manualtest.Open(t, "compliance.md")
 	p.sees(b, "report compliance", `^3\.7\.4 +not met`, `^3\.7\.1 +not met`, `^10\.3\.2 +could not be checked`, `^3\.7\.8 +outside the software`, ` 0 checked part met, 0 met,`)
 	p.sees(b, "report verify", `^maker +auditor/audrey$`, `maker's word`, `development`)
 	p.sees(b, "report verify pci.json", `lead to the checkpoint\.`, `was not revoked`)
 	p.sees(b, "report checks", `^key-period `)
 	p.sees(b, "report profile", `^name: iso-27001`)
 	p.sees(b, "report compliance", `^4\.1 +not met`)
-	b.done()
 
 	audrey := p.who("audrey")
 	offline := admin.with("CONCLAVE_ADDR", "").with("CONCLAVE_CERT", "").with("CONCLAVE_KEY", "")
@@ -93,7 +94,7 @@ func findings(p *troupe, file []byte) (all []advice) {
 // give runs a printed command, which must succeed.
 func (p *troupe) give(c caller, command string) {
 	p.Helper()
-	_, _, args := p.cue(&runbook{t: p.T, page: "a report", commands: []string{command}})
+	_, _, args := p.cue(command)
 	c.ok(p, args...)
 }
 

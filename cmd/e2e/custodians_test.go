@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // sitter is a person at a terminal of 80 × 24, with a folder of his own and nothing in the environment.
@@ -159,25 +161,24 @@ func TestNewCustodians(t *testing.T) {
 	c.found(t)
 	c.joinRest(t)
 	c.admin.dir = t.TempDir()
-	c.admin.ok(t, says(t, howToBegin, "ceremony invite")...)
-	const page = "new-custodian.md"
+	c.admin.ok(t, manualtest.Says(t, "first-cluster.md", "ceremony invite")...)
 	people := map[string]*sitter{}
 	for name, superior := range map[string]string{"alice": "Max Boss", "bob": "boss, max", "carol": "nobody"} {
 		o := newSitter(t)
 		people[name] = o
 		move(t, filepath.Join(c.admin.dir, name+".invite"), filepath.Join(o.dir, name+".invite"))
-		o.runs(says(t, page, "custodian accept", "alice", name)...).introduces(name+" Example", superior)
+		o.runs(manualtest.Says(t, "new-custodian.md", "custodian accept", "alice", name)...).introduces(name+" Example", superior)
 		o.ends(0, "Send "+name+".card")
 		move(t, filepath.Join(o.dir, name+".card"), filepath.Join(c.admin.dir, name+".card"))
 	}
 	alice, bob, carol := people["alice"], people["bob"], people["carol"]
 	generate := func(name string) *sitter {
-		return people[name].runs(says(t, page, "ceremony generate", "alice", name)...)
+		return people[name].runs(manualtest.Says(t, "new-custodian.md", "ceremony generate", "alice", name)...)
 	}
 	alice.runs("ceremony", "generate", "--identity", "alice.invite").ends(2, "is an invitation")
 	alice.runs("ceremony", "generate", "--identity", "alice.identity", "--batch").ends(2, "--passphrase-file")
 
-	open := says(t, howToBegin, "ceremony generate --threshold")
+	open := manualtest.Says(t, "first-cluster.md", "ceremony generate --threshold")
 	if o := c.admin.run(t, open...); o.code == 0 || !strings.Contains(o.errors, "alice, bob are all under") {
 		t.Fatal(o)
 	}
@@ -204,12 +205,11 @@ func TestNewCustodians(t *testing.T) {
 	for name, o := range people {
 		o.ends(0, "Your share is now in "+name+".identity", "worthless", "passphrase somewhere else", "conclave unseal")
 	}
-	alice.runs(says(t, page, "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol) must run this, until")
+	alice.runs(manualtest.Says(t, "new-custodian.md", "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol) must run this, until")
 
-	b := manual(t, "minutes.md")
-	carol.runs(append(b.next("ceremony minutes"), "--identity", "carol.identity")...).opens().ends(0, "genesis.html")
-	carol.runs(b.next("ceremony verify-minutes", "alice", "carol")...).opens().ends(0, "The minutes are good")
-	b.done()
+	b := manualtest.Open(t, "minutes.md")
+	carol.runs(append(b.Args("ceremony minutes"), "--identity", "carol.identity")...).opens().ends(0, "genesis.html")
+	carol.runs(b.Args("ceremony verify-minutes", "alice", "carol")...).opens().ends(0, "The minutes are good")
 	c.admin.ok(t, "ceremony", "verify-minutes", filepath.Join(carol.dir, "genesis.json"), "--roster", words)
 	for _, want := range []string{"Zurich, room 4", "we are three people", "3.7.6", "carol Example"} {
 		if !strings.Contains(string(read(t, filepath.Join(carol.dir, "genesis.html"))), want) {
@@ -242,8 +242,8 @@ func mistyped(line string) string {
 }
 
 func (o *sitter) losesAllButPaper() {
-	b := manual(o.t, "paper.md")
-	o.runs(b.next("custodian paper", "alice", "bob")...).opens().answers(yesOrNo, "yes")
+	b := manualtest.Open(o.t, "paper.md")
+	o.runs(b.Args("custodian paper", "alice", "bob")...).opens().answers(yesOrNo, "yes")
 	paper := paperLine.FindAllStringSubmatch(o.answers("press Enter: ", ""), -1)
 	types := func() {
 		o.answers("Line 1: ", mistyped(paper[0][1]))
@@ -255,19 +255,18 @@ func (o *sitter) losesAllButPaper() {
 	types()
 	o.ends(0, "The paper is right")
 	o.must(os.Remove(filepath.Join(o.dir, "bob.identity")))
-	o.runs(b.next("custodian from-paper", "alice", "bob")...)
+	o.runs(b.Args("custodian from-paper", "alice", "bob")...)
 	types()
 	o.choosesPassphrase()
 	o.ends(0, "has your share")
-	o.runs(b.next("custodian accept", "alice", "bob")...).opens().ends(0, "now finds the cluster")
-	o.runs(b.next("ceremony drill")...).opens().ends(0, "has proved")
-	b.done()
+	o.runs(b.Args("custodian accept", "alice", "bob")...).opens().ends(0, "now finds the cluster")
+	o.runs(b.Args("ceremony drill")...).opens().ends(0, "has proved")
 }
 
 // TestARehearsal: who signs for a stranger's card hears of it, and nothing is left behind.
 func TestARehearsal(t *testing.T) {
 	t.Parallel()
-	o := newSitter(t).runs(says(t, "new-custodian.md", "rehearse")...)
+	o := newSitter(t).runs(manualtest.Says(t, "new-custodian.md", "rehearse")...)
 	turn := func() *sitter {
 		o.sees("Press Enter to run that: ")
 		_, err := o.keys.WriteString("\r")

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // everyDay runs the pages of every day in a shell, whole, as somebody does who copies them.
@@ -25,24 +27,25 @@ func everyDay(t *testing.T, c *devCluster) {
 		openssl req -new -newkey ed25519 -nodes -subj /CN=api -keyout api.key -out api.csr
 		echo subjectAltName=URI:spiffe://prod.example/ns/pay/sa/api >api.ext
 		openssl x509 -req -in api.csr -CA prod-ca.crt -CAkey ca.key -days 1 -extfile api.ext -out api.crt`)
-	trust := strings.TrimSuffix(strings.Join(manual(t, "company-identities.md").commands[:2], "\n"), "--try api.crt") // then without trying
+	identities := manualtest.Open(t, "company-identities.md").Script()
+	trust := strings.TrimSuffix(strings.Join(strings.Split(identities, "\n")[:2], "\n"), "--try api.crt") // then without trying
 	for _, page := range []struct {
-		name string
-		here []string // pairs: what the page says, and what that is here
+		script string
+		here   []string // pairs: what the page says, and what that is here
 	}{
-		{"use-keys.md", nil},
-		{"classes.md", []string{"cards", "bank-cards"}}, // another test has cards
-		{"import-export.md", []string{"conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem", "ID=$(conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem --field id)", "--import-key ID", "--import-key $ID",
+		{manualtest.Open(t, "use-keys.md").Script(), nil},
+		{manualtest.Open(t, "classes.md").Script(), []string{"cards", "bank-cards"}}, // another test has cards
+		{manualtest.Open(t, "import-export.md").Script(), []string{"conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem", "ID=$(conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem --field id)", "--import-key ID", "--import-key $ID",
 			"--to ik.pem", "--to ik.pem --fingerprint $(openssl pkey -pubin -in ik.pem -outform DER | openssl sha256 -r | cut -c -64)",
 			"--to bank.pem", "--to bank.pem --fingerprint $(openssl pkey -pubin -in bank.pem -outform DER | openssl sha256 -r | cut -c -64)"}},
-		{"certificates.md", nil},
-		{"programs.md", []string{"conclave pki renew", "conclave pki issue --role user --name batch --out batch/\nconclave pki renew", " app.crt", " batch/batch.crt", " app.key", " batch/batch.key", " ca.crt", " batch/ca.crt"}},
-		{"rest.md", nil},
-		{"audit.md", []string{"conclave log keys", "cp log.jsonl old.jsonl\nconclave log keys",
+		{manualtest.Open(t, "certificates.md").Script(), nil},
+		{manualtest.Open(t, "programs.md").Script(), []string{"conclave pki renew", "conclave pki issue --role user --name batch --out batch/\nconclave pki renew", " app.crt", " batch/batch.crt", " app.key", " batch/batch.key", " ca.crt", " batch/ca.crt"}},
+		{manualtest.Open(t, "rest.md").Script(), nil},
+		{manualtest.Open(t, "audit.md").Script(), []string{"conclave log keys", "cp log.jsonl old.jsonl\nconclave log keys",
 			"conclave usage verify --data-dir data --node", "# the first anchor takes a minute: see TestACutOffEndIsProven", "--data-dir data", "--data-dir " + c.nodes[0].data()}},
-		{"company-identities.md", []string{"--try api.crt", "--try api.crt\n" + trust, "payments/eu", "payments/us", "--in msg", "--in message"}},
+		{identities, []string{"--try api.crt", "--try api.crt\n" + trust, "payments/eu", "payments/us", "--in msg", "--in message"}},
 	} {
-		who.bash(t, strings.NewReplacer(page.here...).Replace(strings.Join(manual(t, page.name).commands, "\n")))
+		who.bash(t, strings.NewReplacer(page.here...).Replace(page.script))
 	}
 	key := who.logKey(t, c.nodes[0])
 	eventually(t, 30*time.Second, "a copy of a usage log shows who signed", func() error {

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // filesAndBulk plays the two pages, and then interrupts a decryption and a rotation.
@@ -11,7 +13,7 @@ func filesAndBulk(t *testing.T, c *devCluster) {
 	who := c.admin
 	who.dir = t.TempDir()
 	const await = `await() { SECONDS=0; until "$@"; do test $SECONDS -lt 120; sleep 0.01; done; }` + "\n"
-	who.bash(t, await+"head -c 3000000 /dev/urandom >db.tar; echo {} >claims.json\n"+strings.Join(manual(t, "files.md").commands, "\n")+`
+	who.bash(t, await+"head -c 3000000 /dev/urandom >db.tar; echo {} >claims.json\n"+manualtest.Open(t, "files.md").Script()+`
 		cmp db.tar restored.tar; cmp claims.json checked.json
 		for signal in TERM INT; do
 			mkfifo $signal; exec 3<>$signal
@@ -25,7 +27,7 @@ func filesAndBulk(t *testing.T, c *devCluster) {
 
 	_, keys, _ := strings.Cut(string(read(t, filepath.Join("..", "manual", "bulk.md"))), "```yaml\n")
 	keys, _, _ = strings.Cut(keys, "```")
-	who.bash(t, await+"cp "+file(t, []byte(keys))+" keys.yaml\n"+strings.Join(manual(t, "bulk.md").commands, "\n")+`
+	who.bash(t, await+"cp "+file(t, []byte(keys))+" keys.yaml\n"+manualtest.Open(t, "bulk.md").Script()+`
 		conclave apply -f shop.yaml --dry-run
 		{ echo keys:; seq -f '- {name: killed/%g, algorithm: hmac-sha256}' 40; } | conclave apply -f - --yes
 		conclave bulk rotate --prefix killed/ --parallel 4 --results killed.jsonl --yes & pid=$!

@@ -8,15 +8,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // TestOldEventsLeave plays the end of the page on archives.
 func TestOldEventsLeave(t *testing.T) {
 	t.Parallel()
-	c, book, root := unfounded(t, "ceremony"), manual(t, "archive.md"), t.TempDir()
-	for !strings.Contains(book.commands[0], "log.floor") {
-		book.commands = book.commands[1:]
-	}
+	c, book, root := unfounded(t, "ceremony"), manualtest.Excerpt(t, "archive.md", "log list --action log.floor", ""), t.TempDir()
 	for _, n := range c.nodes {
 		settings := fmt.Sprintf("archive: {directory: %s, every: 1s, keep_events: 1s}\n", root)
 		if err := os.WriteFile(n.config(), append(read(t, n.config()), settings...), 0o600); err != nil {
@@ -62,9 +61,9 @@ func TestOldEventsLeave(t *testing.T) {
 		})
 	}
 	const lacks = "are not included; they are in the archives (the last ones in those of m"
-	says(admin, book.next("log list"), "log.floor", lacks)
-	says(admin, append(book.next("log verify"), "-o", "json"), `"first_leaf"`, lacks)
-	says(admin, append(book.next("log prove", here...), "-o", "json"), `"first_leaf"`, `"events":0}`, lacks)
+	says(admin, book.Args("log list"), "log.floor", lacks)
+	says(admin, append(book.Args("log verify"), "-o", "json"), `"first_leaf"`, lacks)
+	says(admin, append(book.Args("log prove", here...), "-o", "json"), `"first_leaf"`, `"events":0}`, lacks)
 	says(admin, []string{"key", "history", "old"}, lacks)
 	says(admin, []string{"log", "list", "-n", "1000"}, "log.floor", lacks)
 	says(admin, []string{"log", "export", "--out", "rest.jsonl"}, lacks)
@@ -76,10 +75,9 @@ func TestOldEventsLeave(t *testing.T) {
 	alone := admin.at()
 	says(alone, []string{"log", "verify", "rest.jsonl", "-o", "json"}, `"first_leaf"`)
 	alone.refuses(t, 1, "--data-dir", "log", "verify", "rest.jsonl", "--from", "monday.note")
-	alone.ok(t, book.next("log prove", here...)...)
+	alone.ok(t, book.Args("log prove", here...)...)
 	alone.refuses(t, 1, "--uncounted", "log", "verify", "old.jsonl")
-	says(alone, append(book.next("log verify"), "-o", "json"), `"events":2}`, "not signed")
-	alone.ok(t, book.next("log export", here...)...)
-	says(alone, append(book.next("log verify"), "-o", "json"), `"continues"`)
-	book.done()
+	says(alone, append(book.Args("log verify"), "-o", "json"), `"events":2}`, "not signed")
+	alone.ok(t, book.Args("log export", here...)...)
+	says(alone, append(book.Args("log verify"), "-o", "json"), `"continues"`)
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
 )
 
@@ -60,16 +61,16 @@ var (
 	openRequest = regexp.MustCompile(`request wait ([0-9a-f]+)`)
 )
 
-// cue takes the page's next command.
-func (p *troupe) cue(b *runbook) (c caller, code int, args []string) {
-	line, name := b.commands[0], ""
+// cue reads a command line.
+func (p *troupe) cue(line string) (c caller, code int, args []string) {
+	name := ""
 	if m := stageAs.FindStringSubmatch(line); m != nil {
 		name = m[1]
 	}
 	if m := stageExit.FindStringSubmatch(line); m != nil {
 		code, _ = strconv.Atoi(m[1])
 	}
-	args = b.next("")
+	args = manualtest.Split(line)
 	for i, a := range args {
 		if args[i] = strings.Trim(a, "'"); p.words[a] != "" {
 			args[i] = p.words[a]
@@ -79,18 +80,18 @@ func (p *troupe) cue(b *runbook) (c caller, code int, args []string) {
 }
 
 // until plays up to the command that begins so, which stays the next one; with no words, to the end.
-func (p *troupe) until(b *runbook, begins string) {
+func (p *troupe) until(b *manualtest.Page, begins string) {
 	p.Helper()
-	for len(b.commands) > 0 && (begins == "" || !strings.HasPrefix(b.commands[0], "conclave "+begins)) {
+	for b.Peek() != "" && (begins == "" || !b.At(begins)) {
 		p.step(b)
 	}
 }
 
-func (p *troupe) step(b *runbook) {
+func (p *troupe) step(b *manualtest.Page) {
 	p.Helper()
-	c, code, args := p.cue(b)
+	c, code, args := p.cue(b.Command(""))
 	if p.last = c.run(p, args...); p.last.code != code {
-		p.Fatalf("%s: want exit %d: %s", b.page, code, p.last)
+		p.Fatalf("%s: want exit %d: %s", b.Name, code, p.last)
 	}
 	if m := openRequest.FindStringSubmatch(p.last.errors); m != nil {
 		p.words["ID"] = m[1]
@@ -98,13 +99,13 @@ func (p *troupe) step(b *runbook) {
 }
 
 // sees plays up to a command and that one too, and demands that its output matches.
-func (p *troupe) sees(b *runbook, begins string, patterns ...string) {
+func (p *troupe) sees(b *manualtest.Page, begins string, patterns ...string) {
 	p.Helper()
 	p.until(b, begins)
 	p.step(b)
 	for _, pattern := range patterns {
 		if !regexp.MustCompile(`(?m)` + pattern).MatchString(p.last.out + p.last.errors) {
-			p.Errorf("%s: no %q in %s", b.page, pattern, p.last)
+			p.Errorf("%s: no %q in %s", b.Name, pattern, p.last)
 		}
 	}
 }
@@ -116,12 +117,12 @@ func TestGovernance(t *testing.T) {
 	p.onboarding()
 	p.fourEyes()
 	p.stolenKey()
-	p.until(manual(t, "from-vault.md"), "")
+	p.until(manualtest.Open(t, "from-vault.md"), "")
 	p.audit()
 }
 
 func (p *troupe) onboarding() {
-	b := manual(p.T, "onboarding.md")
+	b := manualtest.Open(p.T, "onboarding.md")
 	p.sees(b, "can-i", `^yes$`)
 	p.sees(b, "who-can", `^till +sometimes +grant \w+ +only checkout/api; --from 127`, `^administrator/\w+ +yes +role administrator`)
 	p.sees(b, "why", `^till: no$`, `no role, label or grant gives till key.rotate`)
@@ -135,7 +136,7 @@ func (p *troupe) onboarding() {
 }
 
 func (p *troupe) fourEyes() {
-	b := manual(p.T, "four-eyes.md")
+	b := manualtest.Open(p.T, "four-eyes.md")
 	p.sees(b, "key destroy", `needs 2 of @officers and has 0 \(it can be approved by olga, omar, otto\)`)
 	p.sees(b, "request show", `^command +key.destroy`, `^ +name: old/ledger$`)
 	p.sees(b, "request wait", `^state +executed`)
@@ -152,7 +153,7 @@ func (p *troupe) stolenKey() {
 	admin.ok(p, "encrypt", "shop/cards", "--in", "message", "--out", "card.enc")
 	admin.ok(p, "pki", "issue", "--role", "user", "--name", "mover")
 	eventually(p, 30*time.Second, "the usage logs have the encryption", func() error { return admin.run(p, "incident", "shop/cards").has("127.0.0.1") })
-	b := manual(p.T, "stolen-key.md")
+	b := manualtest.Open(p.T, "stolen-key.md")
 	p.sees(b, "incident", `encrypt +shop/cards +127.0.0.1 +1 `, `^suspend +not needed`, `^record +to do`)
 	p.sees(b, "incident", `"step":"record","state":"done"`, `"step":"rotate","state":"done"`)
 	p.sees(b, "decrypt", `^pay 5 euros`)
@@ -161,7 +162,7 @@ func (p *troupe) stolenKey() {
 }
 
 func (p *troupe) audit() {
-	b := manual(p.T, "auditor.md")
+	b := manualtest.Open(p.T, "auditor.md")
 	p.sees(b, "who-can key.destroy", `^lena +yes +grant \w+ to @checkout-leads`)
 	p.sees(b, "log list", `signature=[0-9a-f]{64}`)
 	p.words["GRANT"] = p.admin.field(p, "items.0.id", "grants", "list", "--who", "till")
@@ -182,7 +183,7 @@ func TestLogin(t *testing.T) {
 	}
 	pod("1")
 
-	b := manual(t, "login.md")
+	b := manualtest.Open(t, "login.md")
 	p.logsIn(b, `enter the code (\S+)`, sso.Confirm)
 	sessions, _ := filepath.Glob(filepath.Join(p.dir, "conclave", "session-*"))
 	mode(t, sessions[0], 0o600)
@@ -191,9 +192,9 @@ func TestLogin(t *testing.T) {
 	p.who("pod").refuses(t, 4, "your session was ended", "mac", "web/cookies", "--in", "message", "--token-file", "copy")
 	p.logsIn(b, `Open (https\S+)`, sso.Visit)
 	p.until(b, "factor enrol")
-	c, _, enrol := p.cue(b)
+	c, _, enrol := p.cue(b.Command(""))
 	code := authenticator(t, c.revealing().field(t, "secret", enrol...))
-	c, _, verify := p.cue(b)
+	c, _, verify := p.cue(b.Command(""))
 	c.input(code).ok(t, verify...)
 	for _, n := range p.nodes {
 		c.at(n.api).input(code).refuses(t, 4, "was used already", verify...)
@@ -233,10 +234,10 @@ func TestLogin(t *testing.T) {
 }
 
 // logsIn plays the next login, and is the person who reads what it says.
-func (p *troupe) logsIn(b *runbook, says string, person func(string) error) {
+func (p *troupe) logsIn(b *manualtest.Page, says string, person func(string) error) {
 	p.Helper()
 	p.until(b, "login")
-	c, _, args := p.cue(b)
+	c, _, args := p.cue(b.Command(""))
 	cmd := exec.CommandContext(p.Context(), program, args...)
 	cmd.Env, cmd.Dir = c.environ(), c.dir
 	said, err := cmd.StderrPipe()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -21,8 +22,8 @@ func TestDecryptWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	c := own(t, "persistent")
 	api, other := c.issued(t, "user", "apiserver"), c.issued(t, "user", "other")
-	c.admin.ok(t, says(t, "classes.md", "class create kubernetes")...)
-	c.admin.ok(t, says(t, "classes.md", "key create etcd", "users=apiserver", "users=apiserver,other")...)
+	c.admin.ok(t, manualtest.Says(t, "classes.md", "class create kubernetes")...)
+	c.admin.ok(t, manualtest.Says(t, "classes.md", "key create etcd", "users=apiserver", "users=apiserver,other")...)
 	c.admin.ok(t, "key", "create", "pay", "--algorithm", "aes-256-gcm")
 	c.admin.ok(t, "key", "create", "twin", "--algorithm", "aes-256-gcm", "--class", "kubernetes")
 	tokenFile := filepath.Join(t.TempDir(), "token")

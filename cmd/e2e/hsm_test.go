@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // softHSM is the module that Debian's package softhsm2 installs.
@@ -74,7 +76,7 @@ func (c *ownCluster) equip(t *testing.T, n *member, module string) {
 	doc.HSM.PKCS11 = &pkcs11Section{Module: module, Token: "token of " + n.id, Environment: map[string]string{"SOFTHSM2_CONF": conf}}
 	doc.write(t, n)
 	so := c.secret(t, n.id+".so-pin", "the officer's pin of "+n.id)
-	c.admin.ok(t, "hsm", "init", "--config", n.config(), "--so-pin-file", so)
+	c.admin.ok(t, append(manualtest.Says(t, "devices.md", "hsm init", "n1.yaml", n.config()), "--so-pin-file", so)...)
 	c.admin.refuses(t, 1, "exists", "hsm", "init", "--config", n.config(), "--so-pin-file", so)
 }
 
@@ -136,12 +138,17 @@ func TestSealAndUnsealOnSoftHSM(t *testing.T) {
 	for _, n := range c.nodes { // the killed one, which has a device, starts with it; the others go on
 		pin := filepath.Join(c.secrets, n.id+".pin")
 		before := read(t, pin)
-		c.admin.ok(t, says(t, "pins.md", "hsm change-pin", "n1.yaml", n.config())...)
+		c.admin.ok(t, manualtest.Says(t, "pins.md", "hsm change-pin", "n1.yaml", n.config())...)
 		if bytes.Equal(before, read(t, pin)) {
 			t.Errorf("%s has the PIN from before", n.id)
 		}
 		c.admin.at(n.api).ok(t, "sign", "kept", "--in", m)
 	}
+	const nextPIN = "quiet river lantern copper"
+	c.secret(t, "new.pin", nextPIN)
+	c.admin.ok(t, manualtest.Says(t, "pins.md", "hsm change-pin --config n1.yaml --new-pin-file",
+		"n1.yaml", c.nodes[2].config(), "new.pin", filepath.Join(c.secrets, "new.pin"))...)
+	c.secret(t, c.nodes[2].id+".pin", nextPIN) // as its source would; the node starts with it below
 	victim := c.nodes[2]
 	if err := c.servers[victim.id].signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -170,7 +177,7 @@ func TestNoFallback(t *testing.T) {
 	n := c.nodes[0]
 	c.equip(t, n, module)
 	c.secret(t, "wrong.pin", "not the pin of this token")
-	c.admin.ok(t, says(t, "devices.md", "hsm probe", "n1.yaml", n.config())...) // before there are keys of a node
+	c.admin.ok(t, manualtest.Says(t, "devices.md", "hsm probe", "n1.yaml", n.config())...) // before there are keys of a node
 	c.admin.ok(t, "init", "--config", n.config(), "--out", c.secrets)
 	type probed struct {
 		Algorithm   string

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // TestWhoLeavesTakesNothingAlong: the thief of a node has its disk and its PIN, and speaks the cluster's protocols with a program of his own; others have a used join token,
@@ -41,13 +42,13 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	before := c.admin.field(t, "key", "pki", "authority")
 
 	c.admin.ok(t, "pki", "revoke", "--role", "administrator", "--name", "former", "--reason", "left")
-	book := manual(t, "machine-stolen.md")
-	saved, _, _ := strings.Cut(strings.Join(book.next("usage list", "n3", gone.id), " "), " >")
+	book := manualtest.Open(t, "machine-stolen.md")
+	saved, _, _ := strings.Cut(strings.Join(book.Args("usage list", "n3", gone.id), " "), " >")
 	c.admin.ok(t, strings.Fields(saved)...)
-	c.admin.at(stay[0].api, stay[1].api).ok(t, book.next("node remove", "n3", gone.id)...)
+	c.admin.at(stay[0].api, stay[1].api).ok(t, book.Args("node remove", "n3", gone.id)...)
 	c.nodes = stay
 	c.admin = c.admin.at(c.addresses()...)
-	sign := book.next("ceremony roster")
+	sign := book.Args("ceremony roster")
 	for _, name := range []string{"alice", "bob"} {
 		c.admin.ok(t, swap(sign, "alice.identity", c.custodian(name))...)
 	}
@@ -59,7 +60,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	})
 	rest := c.admin
 	rest.dir = t.TempDir()
-	rest.bash(t, strings.ReplaceAll(strings.Join(book.commands, "\n"), "payments/eu", "pay"))
+	rest.bash(t, strings.ReplaceAll(book.Script(), "payments/eu", "pay"))
 	if err := c.servers[gone.id].stop(stopTime); err != nil {
 		t.Error(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // dies is a node's sudden end. Its data directory is gone from there; the test keeps it, as a thief or a repair shop would.
@@ -29,26 +31,28 @@ func (c *ownCluster) dies(t *testing.T, n *member) (kept string) {
 var fingerprintLine = regexp.MustCompile(`(?m)^  fingerprint +(\S+\n +\S+)$`)
 
 // answered has custodians sign the request that a command wrote. They hear the fingerprint from whoever ran it.
-func (c *ownCluster) answered(t *testing.T, book *runbook, asked outcome, more ...string) {
+func (c *ownCluster) answered(t *testing.T, book *manualtest.Page, asked outcome, more ...string) {
 	t.Helper()
 	said := fingerprintLine.FindStringSubmatch(asked.errors)
 	if said == nil {
 		t.Fatalf("the machine shows no fingerprint:\n%s", asked.errors)
 	}
-	c.both(t, book.next("custodian answer"), append(more, "--fingerprint", said[1])...)
+	c.both(t, book.Args("custodian answer"), append(more, "--fingerprint", said[1])...)
 }
 
 // appoint makes dora the administrator, as the page for it says.
 func (c *ownCluster) appoint(t *testing.T) {
 	t.Helper()
-	book, file := manual(t, "last-administrator.md"), filepath.Join(c.secrets, "dora")
+	book, file := manualtest.Excerpt(t, "last-administrator.md", "", "ceremony appoint --ceremony new"), filepath.Join(c.secrets, "dora")
 	var made struct {
 		Key string `json:"key_sha256"`
 	}
-	c.admin.document(t, &made, book.next("pki request", "--out dora", "--out "+file)...)
-	book.commands = book.commands[1:] // export: where the cluster is
-	c.both(t, book.next("ceremony appoint", "dora.csr", file+".csr", "SHA256", made.Key))
+	c.admin.document(t, &made, book.Args("pki request", "--out dora", "--out "+file)...)
+	book.Line() // export: where the cluster is
+	c.both(t, book.Args("ceremony appoint", "dora.csr", file+".csr", "SHA256", made.Key))
 	c.admin = c.admin.with("CONCLAVE_CERT", file+".crt").with("CONCLAVE_KEY", file+".key")
+	book.Line() // export: the same
+	c.admin.ok(t, book.Args("pki list")...)
 	if err := os.Remove(file + ".csr"); err != nil {
 		t.Fatal(err)
 	}
@@ -64,22 +68,21 @@ func TestMostNodesAreLost(t *testing.T) {
 	c.dies(t, burned)
 	kept := c.dies(t, found)
 
-	book := manual(t, "most-nodes-are-lost.md")
+	book := manualtest.Open(t, "most-nodes-are-lost.md")
 	here := []string{"n3.yaml", last.config(), "n1", "m1", "n2", "m2"}
-	ask := book.next("recover", here...)
+	ask := book.Args("recover", here...)
 	c.admin.refuses(t, 1, "stop it first", ask...)
 	c.stop(t, last)
 	c.admin.refuses(t, 2, "--reason and --out are needed", "recover", "--config", last.config())
 	c.answered(t, book, c.admin.ok(t, ask...), "--give-up", "m1,m2")
-	c.admin.ok(t, book.next("recover", here...)...)
-	book.next("server")
+	c.admin.ok(t, book.Args("recover", here...)...)
+	book.Args("server")
 	c.start(t, last)
 	c.nodes = []*member{last}
 	former := c.admin.at(last.api)
 	c.admin = former
 	c.comesBack(t, book, former)
-	c.admin.ok(t, book.next("key release --all")...)
-	book.done()
+	c.admin.ok(t, book.Args("key release --all")...)
 	c.joins(t, burned)
 
 	if err := os.Rename(kept, found.data()); err != nil { // somebody found it, and switches it on
@@ -131,20 +134,19 @@ func TestAllIsLost(t *testing.T) {
 		c.dies(t, n)
 	}
 
-	book := manual(t, "all-is-lost.md")
-	c.admin.ok(t, book.next("backup verify")...)
+	book := manualtest.Open(t, "all-is-lost.md")
+	c.admin.ok(t, book.Args("backup verify")...)
 	first, former := c.nodes[0], c.admin.at(c.nodes[0].api)
 	c.nodes, c.admin = c.nodes[:1], former
 	here := []string{"n1.yaml", first.config()}
-	c.answered(t, book, c.admin.ok(t, book.next("restore", here...)...), "--give-up", "m1,m2,m3")
-	c.admin.refuses(t, 1, "has signed another request", book.peek("alice.answer", "alice.rehearsed", "bob.answer", "bob.rehearsed", here[0], here[1])...)
-	if o := c.admin.ok(t, book.next("restore", here...)...); !strings.Contains(o.errors, "applied again: key.compromise of key/stolen") {
+	c.answered(t, book, c.admin.ok(t, book.Args("restore", here...)...), "--give-up", "m1,m2,m3")
+	c.admin.refuses(t, 1, "has signed another request", manualtest.Split(book.Peek(), "alice.answer", "alice.rehearsed", "bob.answer", "bob.rehearsed", here[0], here[1])...)
+	if o := c.admin.ok(t, book.Args("restore", here...)...); !strings.Contains(o.errors, "applied again: key.compromise of key/stolen") {
 		t.Errorf("what was revoked after the backup: %s", o.errors)
 	}
-	book.next("server")
+	book.Args("server")
 	c.start(t, first)
 	c.comesBack(t, book, former)
-	book.done()
 	if state := c.admin.field(t, "versions.0.state", "key", "get", "stolen"); state != "compromised" {
 		t.Errorf("the stolen key is %s", state)
 	}
@@ -159,28 +161,27 @@ func TestAllIsLost(t *testing.T) {
 // rehearses opens a backup beside the cluster, as the page for backups says. The custodians' answers stay, as ALICE.rehearsed.
 func (c *ownCluster) rehearses(t *testing.T) {
 	t.Helper()
-	book := manual(t, "backup.md")
-	c.admin.ok(t, book.next("backup save")...)
-	c.admin.ok(t, book.next("backup verify")...)
-	c.admin.ok(t, book.next("backup verify")...)
+	book := manualtest.Open(t, "backup.md")
+	c.admin.ok(t, book.Args("backup save")...)
+	c.admin.ok(t, book.Args("backup verify")...)
+	c.admin.ok(t, book.Args("backup verify")...)
 	spare, doc := &member{dir: filepath.Join(c.dir, "spare")}, c.docs[0]
 	doc.Node = "spare"
 	doc.write(t, spare)
 	here := []string{"spare.yaml", spare.config()}
-	c.answered(t, book, c.admin.ok(t, book.next("restore", here...)...))
+	c.answered(t, book, c.admin.ok(t, book.Args("restore", here...)...))
 	var done struct {
 		Keys   int   `json:"keys"`
 		Opened int   `json:"versions_opened"`
 		Failed []any `json:"failed"`
 	}
-	c.admin.document(t, &done, book.next("restore", here...)...)
+	c.admin.document(t, &done, book.Args("restore", here...)...)
 	if done.Keys < 4 || done.Opened < done.Keys || len(done.Failed) != 0 {
 		t.Errorf("a rehearsal: %+v", done)
 	}
 	if left, err := os.ReadDir(spare.data()); err != nil || len(left) != 0 {
 		t.Errorf("the rehearsal leaves %v, %v", left, err)
 	}
-	book.done()
 	for _, who := range []string{"alice", "bob"} {
 		if err := os.Rename(filepath.Join(c.admin.dir, who+".answer"), filepath.Join(c.admin.dir, who+".rehearsed")); err != nil {
 			t.Fatal(err)
@@ -209,9 +210,9 @@ func (c *ownCluster) asOnThePages(t *testing.T) {
 }
 
 // comesBack: a new epoch has begun on one node. It is unsealed, nobody of before administers it, and keys are released one by one.
-func (c *ownCluster) comesBack(t *testing.T, book *runbook, former caller) {
+func (c *ownCluster) comesBack(t *testing.T, book *manualtest.Page, former caller) {
 	t.Helper()
-	c.both(t, book.next("ceremony unseal"))
+	c.both(t, book.Args("ceremony unseal"))
 	eventually(t, 30*time.Second, "a former administrator is refused", func() error { // the node first gets a certificate
 		if o := former.run(t, "key", "list"); o.code != 4 || !strings.Contains(o.errors, "was revoked") {
 			return fmt.Errorf("exit %d: %s", o.code, o.errors)
@@ -223,7 +224,7 @@ func (c *ownCluster) comesBack(t *testing.T, book *runbook, former caller) {
 	m := file(t, []byte("a message"))
 	for _, held := range []struct{ key, release string }{{"payments/eu", "payments/eu"}, {"shop", "--label"}, {"kept", "--class"}} {
 		c.admin.refuses(t, 8, "conclave key release "+held.key, "sign", held.key, "--in", m)
-		c.admin.ok(t, book.next("key release "+held.release)...)
+		c.admin.ok(t, book.Args("key release "+held.release)...)
 		c.admin.ok(t, "sign", held.key, "--in", m)
 	}
 }
@@ -243,8 +244,7 @@ func (c *ownCluster) both(t *testing.T, args []string, more ...string) {
 // joins sets up a machine anew, from the step of the page for it at which the old one is out.
 func (c *ownCluster) joins(t *testing.T, n *member) {
 	t.Helper()
-	book := manual(t, "machine-replaced.md")
-	book.next("node remove")
+	book := manualtest.Excerpt(t, "machine-replaced.md", "node token", "")
 	c.nodes = append(c.nodes, n)
 	c.joinsAnew(t, n, book)
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -62,8 +63,8 @@ type life struct {
 }
 
 func (l life) restarts() {
-	b := manual(l.T, "restart.md")
-	status := b.next("status")
+	b := manualtest.Open(l.T, "restart.md")
+	status := b.Args("status")
 	for i, n := range l.nodes {
 		eventually(l, 10*time.Second, "the others have its restart key", func() error {
 			if strings.Contains(l.admin.ok(l, status...).out, "restart_keepers: []") {
@@ -85,8 +86,7 @@ func (l life) restarts() {
 	if o := l.admin.ok(l, "status"); o.has("m3 restarted at") != nil {
 		l.Errorf("no word of the restart: %s", o)
 	}
-	l.admin.ok(l, append(b.next("ceremony roster", l.files...), "--identity", l.custodian("bob"))...)
-	b.done()
+	l.admin.ok(l, append(b.Args("ceremony roster", l.files...), "--identity", l.custodian("bob"))...)
 }
 
 var ceremonyWords = regexp.MustCompile(`(?m)^  ((?:[a-z]+ ){7}[a-z]+)\r?\n  ((?:[a-z]+ ){7}[a-z]+)\r?$`)
@@ -121,27 +121,26 @@ func (l life) together(commands ...[]string) {
 }
 
 func (l life) rotates() {
-	b := manual(l.T, "rotate-master.md")
+	b := manualtest.Open(l.T, "rotate-master.md")
 	before, after := filepath.Join(l.dir, "before.backup"), filepath.Join(l.dir, "after.backup")
 	l.admin.ok(l, "backup", "save", before)
-	l.together(b.next("ceremony rotate-master", l.files...), b.next("ceremony rotate-master", l.files...), b.next("ceremony rotate-master", l.files...))
+	l.together(b.Args("ceremony rotate-master", l.files...), b.Args("ceremony rotate-master", l.files...), b.Args("ceremony rotate-master", l.files...))
 	l.admin.refuses(l, 9, "nothing was erased", "ceremony", "retire-master", "--backup", before)
-	if o := l.admin.ok(l, b.next("ceremony retire-master", "after-rotation.backup", after)...); o.has("generation 1 is destroyed") != nil {
+	if o := l.admin.ok(l, b.Args("ceremony retire-master", "after-rotation.backup", after)...); o.has("generation 1 is destroyed") != nil {
 		l.Fatal(o)
 	}
-	if o := l.admin.ok(l, b.next("log list")...); strings.Count(o.out, "master.erased") != 3 {
+	if o := l.admin.ok(l, b.Args("log list")...); strings.Count(o.out, "master.erased") != 3 {
 		l.Errorf("receipts: %s", o)
 	}
 	l.admin.ok(l, "backup", "verify", before, "--identity", l.custodian("alice"))
-	l.admin.ok(l, append(b.next("ceremony forget", l.files...), "--backups-replaced")...)
+	l.admin.ok(l, append(b.Args("ceremony forget", l.files...), "--backups-replaced")...)
 	l.admin.refuses(l, 9, "no share for it", "backup", "verify", before, "--identity", l.custodian("alice"))
 	l.admin.ok(l, "backup", "verify", after, "--identity", l.custodian("alice"))
-	b.done()
 }
 
 func (l life) changesCustodians() {
-	b := manual(l.T, "custodians.md")
-	next := func(begins string) []string { return b.next(begins, l.files...) }
+	b := manualtest.Open(l.T, "custodians.md")
+	next := func(begins string) []string { return b.Args(begins, l.files...) }
 	const change = "ceremony change-custodians"
 	l.admin.dir = l.TempDir()
 	comes := func(name, file, as string) {
@@ -158,7 +157,6 @@ func (l life) changesCustodians() {
 	if o := l.admin.ok(l, next("ceremony drill")...); o.has("dave") != nil {
 		l.Error(o)
 	}
-	b.done()
 }
 
 // BenchmarkRotateMaster rotates the master of three real nodes with 10,000 keys, half of them P-256 and half AES, while a client of each node signs. The ratio is to the time

@@ -17,6 +17,8 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 const monitoringFiles = "../../scripts/package/monitoring/"
@@ -75,7 +77,7 @@ func TestMonitoring(t *testing.T) {
 
 	who := c.admin.at(first.api)
 	who.dir = t.TempDir()
-	who.bash(t, strings.Join(manual(t, "monitoring.md").commands, "\n"))
+	who.bash(t, manualtest.Open(t, "monitoring.md").Script())
 	p := startPrometheus(t, who, c.addresses())
 	const shell = `node=https://$CONCLAVE_ADDR; prom="--cert prom/prometheus.crt --key prom/prometheus.key"
 		answers() { test "$(curl -sS -o body -w '%{http_code}' --cacert prom/ca.crt "${@:2}")" = $1 || { cat body; false; }; }

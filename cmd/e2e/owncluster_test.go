@@ -18,10 +18,8 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
-
-// howToBegin is the page by which every own cluster is formed.
-const howToBegin = "first-cluster.md"
 
 // ownCluster is formed by hand, command by command, as the manual tells operators and custodians.
 type ownCluster struct {
@@ -173,7 +171,7 @@ func (c *cluster) secret(t *testing.T, name, content string) string {
 // found founds the cluster on the first node and starts it.
 func (c *ownCluster) found(t *testing.T, flags ...string) {
 	t.Helper()
-	o := c.admin.ok(t, append(says(t, howToBegin, "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets), flags...)...)
+	o := c.admin.ok(t, append(manualtest.Says(t, "first-cluster.md", "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets), flags...)...)
 	for line := range strings.Lines(o.out) {
 		m := exportLine.FindStringSubmatch(strings.TrimSpace(line))
 		if m == nil {
@@ -201,7 +199,7 @@ func (c *ownCluster) joinRest(t *testing.T) {
 	t.Helper()
 	for _, n := range c.nodes[1:] {
 		path := filepath.Join(c.secrets, n.id+".token")
-		c.admin.ok(t, says(t, howToBegin, "node token", "n2.token", path, "n2", n.id)...)
+		c.admin.ok(t, manualtest.Says(t, "first-cluster.md", "node token", "n2.token", path, "n2", n.id)...)
 		mode(t, path, 0o600)
 		c.start(t, n)
 	}
@@ -238,19 +236,19 @@ func (c *ownCluster) genesis(t *testing.T) {
 	c.secret(t, "carol.pass", carolsPhrase)
 	desk := c.admin
 	desk.dir = t.TempDir()
-	desk.ok(t, says(t, howToBegin, "ceremony invite")...)
+	desk.ok(t, manualtest.Says(t, "first-cluster.md", "ceremony invite")...)
 	for _, name := range custodians {
-		desk.ok(t, slices.Concat(says(t, howToBegin, "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
+		desk.ok(t, slices.Concat(manualtest.Says(t, "first-cluster.md", "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
 		move(t, filepath.Join(desk.dir, name+".identity"), c.custodian(name))
 		mode(t, c.custodian(name), 0o600)
 	}
-	desk.ok(t, says(t, howToBegin, "ceremony generate --threshold")...)
+	desk.ok(t, manualtest.Says(t, "first-cluster.md", "ceremony generate --threshold")...)
 	roster := c.admin.field(t, "roster_sha256", "ceremony", "status") // as they would read it to each other
 	outcomes := make([]outcome, len(custodians))
 	var parts sync.WaitGroup
 	for i, name := range custodians {
 		parts.Go(func() {
-			args := says(t, howToBegin, "ceremony generate --identity", "alice.identity", c.custodian(name))
+			args := manualtest.Says(t, "first-cluster.md", "ceremony generate --identity", "alice.identity", c.custodian(name))
 			args = append(args, "--roster", roster)
 			outcomes[i] = c.admin.at(c.nodes[i%len(c.nodes)].api).run(t, append(args, c.as(name)[2:]...)...)
 		})
@@ -268,7 +266,7 @@ func (c *ownCluster) unseal(t *testing.T, names ...string) {
 	t.Helper()
 	for i, name := range names {
 		entry := c.nodes[(i+1)%len(c.nodes)]
-		args := says(t, "unseal.md", "unseal", "alice.identity", c.custodian(name))
+		args := manualtest.Says(t, "unseal.md", "unseal", "alice.identity", c.custodian(name))
 		c.admin.at(entry.api).ok(t, append(args, c.as(name)[2:]...)...)
 	}
 }
@@ -281,7 +279,11 @@ func (c *ownCluster) start(t *testing.T, n *member) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command(cmp.Or(n.program, program), "server", "--config", n.config())
+	args := manualtest.Says(t, "first-cluster.md", "server --config n2.yaml", "n2.yaml", n.config())
+	if slices.Index(c.nodes, n) == 0 {
+		args = manualtest.Says(t, "first-cluster.md", "server --config n1.yaml", "n1.yaml", n.config())
+	}
+	cmd := exec.Command(cmp.Or(n.program, program), args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = c.env, log, log
 	s, err := spawn("conclave server "+n.id, cmd)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -18,7 +19,7 @@ import (
 // TestTwoDatacenters sets up two datacenters and a witness as the manual says. The one from which the leader comes burns, and comes back; a program goes to the node that is near.
 func TestTwoDatacenters(t *testing.T) {
 	t.Parallel()
-	c, b := unplanned(t), manual(t, "two-datacenters.md")
+	c, b := unplanned(t), manualtest.Open(t, "two-datacenters.md")
 	const seal = "persistent" // whoever comes back serves at once
 	for _, place := range []string{"north", "north", "south", "south"} {
 		c.plan(t, seal, func(d *nodeConfig) { d.Datacenter, d.PreferLeader = place, place == "north" })
@@ -32,11 +33,10 @@ func TestTwoDatacenters(t *testing.T) {
 	c.says(t, "a datacenter too many", "if datacenter south is lost the cluster stops")
 
 	w := c.plan(t, "ceremony", func(d *nodeConfig) { d.Datacenter, d.Witness = "office", true })
-	c.admin.ok(t, b.next("node token", "w1.token", filepath.Join(c.secrets, w.id+".token"), "w1", w.id)...)
-	b.next("server") // as start does it
+	c.admin.ok(t, b.Args("node token", "w1.token", filepath.Join(c.secrets, w.id+".token"), "w1", w.id)...)
+	b.Args("server") // as start does it
 	c.start(t, w)
-	b.next("status")
-	b.done()
+	b.Args("status")
 	c.says(t, "all is well", "")
 	c.leads(t, north)
 	c.witnesses(t, w)

@@ -1,8 +1,9 @@
 package e2e_test
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // reports plays the page as an auditor, with a key that was used.
@@ -14,7 +15,7 @@ func reports(t *testing.T, c *devCluster) {
 		until test "$(conclave report inventory --prefix reported/ --field items.0.used_by)" != "[]"; do test $SECONDS -lt 120; sleep 0.1; done
 		conclave pki issue --role auditor --name reporter --out .
 		export CONCLAVE_CERT=reporter.crt CONCLAVE_KEY=reporter.key
-		`+strings.Join(manual(t, "reports.md").commands, "\n")+`
+		`+manualtest.Open(t, "reports.md").Script()+`
 		grep '^reported/receipts,.*,rsa-2048,112,.*,administrator/.*,soft token; ' keys.csv
 		grep 'name: reported/receipts/ml-dsa-65' successors.yaml
 		grep '^reported/receipts,active,demo,use,sign,yes,label users,' access.csv`)

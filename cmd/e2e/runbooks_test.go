@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // TestRunbooks plays what operators do on bad days, on one cluster: an upgrade and the way back, a datacenter that burns, a machine that is replaced.
@@ -70,7 +71,7 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 		return errors.New("they do not")
 	})
 	eventually(t, 30*time.Second, "it can restart", func() error {
-		if o := c.admin.run(t, says(t, "upgrade.md", "node can-restart", "n1", n.id)...); o.code != 0 {
+		if o := c.admin.run(t, manualtest.Says(t, "upgrade.md", "node can-restart", "n1", n.id)...); o.code != 0 {
 			return errors.New(o.errors)
 		}
 		return nil
@@ -79,7 +80,7 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 	n.program = release
 	c.start(t, n)
 	eventually(t, 30*time.Second, "it serves without custodians", func() error {
-		if o := c.admin.run(t, says(t, "upgrade.md", "health", "n1.yaml", n.config())...); o.code != 0 {
+		if o := c.admin.run(t, manualtest.Says(t, "upgrade.md", "health", "n1.yaml", n.config())...); o.code != 0 {
 			return errors.New(o.errors)
 		}
 		return nil
@@ -90,9 +91,7 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 func (c *ownCluster) upgraded(t *testing.T, old string) {
 	t.Helper()
 	first := c.nodes[0]
-	b := manual(t, "upgrade.md")
-	b.next("node can-restart")
-	b.next("health")
+	b := manualtest.Excerpt(t, "upgrade.md", "level show", "")
 	upgrade := func(n *member) {
 		c.install(t, n, program)
 		c.signsEverywhere(t)
@@ -103,9 +102,8 @@ func (c *ownCluster) upgraded(t *testing.T, old string) {
 	for _, n := range c.nodes {
 		upgrade(n)
 	}
-	c.admin.ok(t, b.next("level show")...)
-	c.admin.ok(t, b.next("level raise")...)
-	b.done()
+	c.admin.ok(t, b.Args("level show")...)
+	c.admin.ok(t, b.Args("level raise")...)
 
 	c.stop(t, first)
 	first.program = old
@@ -151,18 +149,16 @@ func (c *ownCluster) lose(t *testing.T, n *member) {
 func (c *ownCluster) burned(t *testing.T, n *member) {
 	t.Helper()
 	c.lose(t, n)
-	b := manual(t, "datacenter-lost.md")
-	status := b.next("status")
+	b := manualtest.Open(t, "datacenter-lost.md")
+	status := b.Args("status")
 	eventually(t, 30*time.Second, "status says who is missing", func() error {
 		if o := c.admin.run(t, status...); o.code != 0 || !regexp.MustCompile(n.id+` .*unreachable`).MatchString(o.out) {
 			return fmt.Errorf("exit %d\n%s%s", o.code, o.out, o.errors)
 		}
 		return nil
 	})
-	c.admin.ok(t, b.next("node remove", "n1", n.id)...)
-	b.done()
-	b = manual(t, "machine-replaced.md")
-	b.next("node remove") // done
+	c.admin.ok(t, b.Args("node remove", "n1", n.id)...)
+	b = manualtest.Excerpt(t, "machine-replaced.md", "node token", "")
 	c.joinsAnew(t, n, b)
 }
 
@@ -170,28 +166,26 @@ func (c *ownCluster) burned(t *testing.T, n *member) {
 func (c *ownCluster) newMachine(t *testing.T, n *member) {
 	t.Helper()
 	c.lose(t, n)
-	b := manual(t, "machine-replaced.md")
-	c.admin.ok(t, b.next("node remove", "n3", n.id)...)
+	b := manualtest.Open(t, "machine-replaced.md")
+	c.admin.ok(t, b.Args("node remove", "n3", n.id)...)
 	c.joinsAnew(t, n, b)
 }
 
-func (c *ownCluster) joinsAnew(t *testing.T, n *member, b *runbook) {
+func (c *ownCluster) joinsAnew(t *testing.T, n *member, b *manualtest.Page) {
 	t.Helper()
-	b.next("ceremony roster --leave-out") // only where half of the roster, or more, leaves
 	token := filepath.Join(c.secrets, n.id+".token")
 	if err := os.Remove(token); err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
-	c.admin.ok(t, b.next("node token", "n3.token", token, "n3", n.id)...)
+	c.admin.ok(t, b.Args("node token", "n3.token", token, "n3", n.id)...)
 	doc := c.docs[slices.IndexFunc(c.docs, func(d nodeConfig) bool { return d.Node == n.id })]
 	doc.Join.TokenFile = token
 	doc.write(t, n)
-	b.next("server") // as start does it
+	b.Args("server") // as start does it
 	c.start(t, n)
 	c.joined(t, n)
-	shown := fingerprints.FindString(c.admin.ok(t, b.next("health", "n3.yaml", n.config())...).out)
-	admit, unseal := b.next("ceremony roster --admit", "n3", n.id), b.next("ceremony unseal")
-	b.done()
+	shown := fingerprints.FindString(c.admin.ok(t, b.Args("health", "n3.yaml", n.config())...).out)
+	admit, unseal := b.Args("ceremony roster --admit", "n3", n.id), b.Args("ceremony unseal")
 	for _, command := range [][]string{append(admit, "--key", shown), unseal} {
 		for _, name := range []string{"alice", "bob"} {
 			c.admin.ok(t, swap(command, "alice.identity", c.custodian(name))...)

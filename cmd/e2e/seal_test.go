@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
@@ -38,8 +39,13 @@ func TestSealedUntilCustodiansCome(t *testing.T) {
 
 	c.admin.ok(t, "seal", "--reason", "the end of the day")
 	sealedEverywhere(t, c, m)
-	c.unseal(t, "bob", "alice")
+	c.unseal(t, "bob")
+	page := manualtest.Excerpt(t, "first-cluster.md", "ceremony unseal", "")
+	c.admin.ok(t, append(page.Args("ceremony unseal", "alice.identity", c.custodian("alice")), c.as("alice")[2:]...)...)
 	c.serving(t, 20*time.Second)
+	for page.Peek() != "" {
+		c.admin.ok(t, page.Args("", "admin/", c.secrets+"/", "app/", t.TempDir())...)
+	}
 	c.admin.ok(t, "sign", "kept", "--in", m)
 	c.healthy(t)
 }

@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -145,7 +146,7 @@ func TestSIEM(t *testing.T) {
 	c := r.cluster(t, 1)
 	n := c.nodes[0]
 	sign := func(key string) []string { return []string{"sign", key, "--in", file(t, []byte(key))} }
-	c.admin.ok(t, says(t, "siem.md", "class create")...)
+	c.admin.ok(t, manualtest.Says(t, "siem.md", "class create")...)
 	for _, class := range []string{"standard", "watched"} {
 		c.admin.ok(t, "key", "create", class, "--algorithm", "ed25519", "--class", class)
 		c.admin.ok(t, sign(class)...)
@@ -161,9 +162,9 @@ func TestSIEM(t *testing.T) {
 	}
 	const reason = `"},{"type_uid":1,"é\`
 	c.admin.ok(t, "key", "suspend", "standard", "--reason", reason)
-	for _, command := range []string{"status", "doctor"} {
-		eventually(t, time.Minute, command+" warns", func() error {
-			o := c.admin.run(t, says(t, "siem.md", command)...)
+	for _, command := range [][]string{manualtest.Says(t, "siem.md", "status"), manualtest.Says(t, "siem.md", "doctor")} {
+		eventually(t, time.Minute, command[0]+" warns", func() error {
+			o := c.admin.run(t, command...)
 			if !regexp.MustCompile(`(?s)webhook\s+receiver\s+siem.*answered\s+503`).MatchString(o.out + o.errors) {
 				return errors.New(o.String())
 			}
@@ -206,7 +207,7 @@ func TestAlerts(t *testing.T) {
 	shows := func(who caller, want string) {
 		t.Helper()
 		eventually(t, time.Minute, "alerts: "+want, func() error {
-			o := who.run(t, says(t, "alerts.md", "alerts -o")...)
+			o := who.run(t, manualtest.Says(t, "alerts.md", "alerts -o")...)
 			var doc struct{ Alerts []struct{ Name, Node string } }
 			if err := json.Unmarshal([]byte(o.out), &doc); err != nil {
 				return errors.New(o.String())
@@ -233,7 +234,7 @@ func TestAlerts(t *testing.T) {
 	admin.exits(t, 5, "key", "deactivate", "secret-name", "--reason", "old", "--yes", "-o", "json").decode(t, &opened)
 	shows(admin, "[{approvals-waiting } {keys-ending } {refusals-repeated m2}]")
 	shows(olga, "[]")
-	if err := errors.Join(admin.exits(t, 11, says(t, "alerts.md", "alerts")...).has("next: conclave request list"), admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
+	if err := errors.Join(admin.exits(t, 11, manualtest.Says(t, "alerts.md", "alerts")...).has("next: conclave request list"), admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
 		t.Error(err)
 	}
 	r.gets(t, "the request", func(e ocsfEvent) bool { return e.Finding.Title == "approvals-waiting" })
@@ -245,7 +246,7 @@ func TestAlerts(t *testing.T) {
 	admin.ok(t, "seal", "--yes")
 	c.stop(t, c.nodes[1])
 	shows(admin, "[{node-alone m1} {keys-ending } {node-gone }]")
-	if o := olga.exits(t, 11, says(t, "alerts.md", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
+	if o := olga.exits(t, 11, manualtest.Says(t, "alerts.md", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
 		t.Errorf("the critical ones are: %s", o)
 	}
 	r.gets(t, "the lonely node", func(e ocsfEvent) bool { return e.Finding.Title == "node-alone" })

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	feeds "github.com/conclave-vault/conclave/vault/feed"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/usage"
@@ -113,14 +114,14 @@ func TestSyslog(t *testing.T) {
 	warns := func(want bool) {
 		t.Helper()
 		eventually(t, time.Minute, "the warning", func() error {
-			if o := c.admin.run(t, says(t, "syslog.md", "status")...); o.out == "" || strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
+			if o := c.admin.run(t, manualtest.Says(t, "syslog.md", "status")...); o.out == "" || strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
 				return errors.New(o.String())
 			}
 			return nil
 		})
 	}
 	sign := func(key string) []string { return []string{"sign", key, "--in", file(t, []byte(key))} }
-	c.admin.ok(t, says(t, "syslog.md", "class create")...)
+	c.admin.ok(t, manualtest.Says(t, "syslog.md", "class create")...)
 	for _, class := range []string{"standard", "low", "watched"} {
 		c.admin.ok(t, "key", "create", class, "--algorithm", "ed25519", "--class", class)
 		c.admin.ok(t, sign(class)...)

@@ -1,7 +1,7 @@
 // Package manual is the manual: one page a task, in the files beside this one, which are in the program too ("conclave help TOPIC").
 //
 // A page is written for somebody tired: what to do first, then what happens and why. Pages for custodians and officers name no raft and no Go. The end-to-end tests run the
-// commands of the pages as they stand there.
+// commands of the pages as they stand there; package manualtest says how to mark a block that cannot be run.
 //
 // Pages use a small part of Markdown, which Text can show in a terminal: headings, paragraphs, lists, tables, blocks of commands between fences, and links to each other.
 package manual
@@ -41,6 +41,9 @@ func Pages() []Page {
 	}
 	return all
 }
+
+// Markdown is the page as it is written.
+func (p Page) Markdown() string { return p.text }
 
 // Text is the page for a terminal of so many columns.
 func (p Page) Text(columns int) string {
@@ -83,6 +86,7 @@ func (w *writer) line(line string) {
 			line = Command(line, w.columns)
 		}
 		w.out.WriteString(line + "\n")
+	case strings.HasPrefix(text, "<!--"): // a mark for the tests; see package manualtest
 	case text == "":
 		w.flush()
 		w.out.WriteString("\n")

@@ -23,7 +23,8 @@ func TestPagesFitATerminal(t *testing.T) {
 		}
 		for _, columns := range []int{60, 80, 200} {
 			text := p.Text(columns)
-			if strings.Contains(text, "](") || strings.Contains(strings.ReplaceAll(text, "`**`", ""), "**") || strings.Contains(text, "```") {
+			if strings.Contains(text, "](") || strings.Contains(strings.ReplaceAll(text, "`**`", ""), "**") || strings.Contains(text, "```") ||
+				strings.Contains(text, "not run: ") {
 				t.Errorf("%s: a mark is left:\n%s", p.Topic, text)
 			}
 			for line := range strings.Lines(text) {

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // Shell runs commands with bash, as one user at one terminal would: what a command exports, and where it goes, holds for the next.
@@ -182,50 +184,17 @@ func (p *Process) Output() string {
 	return p.out.String()
 }
 
-// Page is a page of the manual. A test runs its commands as they stand there, so that a page that is wrong fails.
+// Page is a page of the manual whose commands run in a shell.
 type Page struct {
-	t      testing.TB
-	shell  *Shell
-	name   string
-	blocks []block // that nobody has taken yet
+	*manualtest.Page
+	t     testing.TB
+	shell *Shell
 }
-
-// block is what stands between two fences. Commands have no language.
-type block struct{ language, text string }
-
-var fenced = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 
 // Page opens a page. Changed are pairs of what the page writes and what is meant here. The test fails if it leaves a command out.
 func (s *Shell) Page(t testing.TB, name string, changed ...string) *Page {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(Root(), "cmd", "manual", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &Page{t: t, shell: s, name: name}
-	for _, m := range fenced.FindAllStringSubmatch(strings.NewReplacer(changed...).Replace(string(text)), -1) {
-		p.blocks = append(p.blocks, block{m[1], m[2]})
-	}
-	t.Cleanup(func() {
-		for _, b := range p.blocks {
-			if b.language == "" && !t.Failed() {
-				t.Errorf("%s: nobody ran\n%s", name, b.text)
-			}
-		}
-	})
-	return p
-}
-
-// Take returns the next block in a language, such as a file in yaml.
-func (p *Page) Take(language string) string {
-	p.t.Helper()
-	i := slices.IndexFunc(p.blocks, func(b block) bool { return b.language == language })
-	if i < 0 {
-		p.t.Fatalf("%s has no further block of the language %q", p.name, language)
-	}
-	text := p.blocks[i].text
-	p.blocks = slices.Delete(p.blocks, i, i+1)
-	return text
+	return &Page{Page: manualtest.Open(t, name, changed...), t: t, shell: s}
 }
 
 // Codes by which the shell says that there was no program to fail.
@@ -260,11 +229,11 @@ func (p *Page) Next(contains string) (printed string) {
 	p.t.Helper()
 	text := p.Take("")
 	if !strings.Contains(text, contains) {
-		p.t.Fatalf("%s: the next commands do not say %q:\n%s", p.name, contains, text)
+		p.t.Fatalf("%s: the next commands do not say %q:\n%s", p.Name, contains, text)
 	}
 	printed, err := p.shell.Play(text)
 	if err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s: %v", p.Name, err)
 	}
 	return printed
 }
@@ -272,7 +241,7 @@ func (p *Page) Next(contains string) (printed string) {
 // Rest runs all commands that are left.
 func (p *Page) Rest() (printed string) {
 	p.t.Helper()
-	for slices.ContainsFunc(p.blocks, func(b block) bool { return b.language == "" }) {
+	for p.Peek() != "" {
 		printed += p.Next("")
 	}
 	return printed

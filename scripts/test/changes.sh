@@ -94,7 +94,7 @@ choose_for() {
   ! touches_code '^(cmd/internal/(legacy|migrate|datadir|node|custody|token)|cluster|fsm|hsm)/|^go\.' &&
     ! touches_code '^cmd/internal/(nodesocket/|recovery/|commands/server/|config/member)' &&
     ! touches_code '^vault/(ceremony|epoch|backup|journal|replica|seal|segment)/|^vault/ciphertext|^cmd/internal/cli/(log|usage)' &&
-    ! touches "^cmd/e2e/migrate/|^cmd/manual/migrate|$releases" || parts+=(migrate)
+    ! touches "^cmd/e2e/migrate/|^cmd/manual/(migrate|manualtest/)|$releases" || parts+=(migrate)
   ! touches_code '^(cmd|transport)/|^go\.' &&
     ! touches '^cmd/e2e/compose/|^cmd/manual/containers|^Dockerfile|^\.dockerignore|^docker-compose|^scripts/(image|compose|build)' ||
     parts+=(compose)
@@ -119,5 +119,6 @@ touches_product() {
   for name in ${row[$1.pages]:-}; do own+="|^cmd/manual/$name\.md$"; done
   for name in ${row[$1.tools]:-}; do own+="|^interop/tools/$name/"; done
   [[ $package != interop/* ]] || own+='|^interop/(rig/|go\.)'
+  [ -z "${row[$1.pages]:-}" ] || own+='|^cmd/manual/manualtest/'
   touches "$own|^$package/([^/]*$|testdata/)"
 }

@@ -80,7 +80,7 @@ slow_tests() {
 matching() { cut -d ' ' -f 2 | sed 's|/|$/^|; s|.*|^&$|' | sort -u | paste -sd '|'; }
 
 # The quick run has these end-to-end tests whole, and the short form of TestCommon.
-first_hour=(TestSealedUntilCustodiansCome TestEveryPageIsPlayed)
+first_hour=(TestSealedUntilCustodiansCome)
 
 part_format() {
   local bad

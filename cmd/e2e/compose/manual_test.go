@@ -1,10 +1,10 @@
 package compose_test
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
 // chapters are the blocks of commands of the manual's page on containers, which this test follows.
@@ -13,15 +13,8 @@ type chapters struct{ bringUp, ceremonies, drills string }
 // manual reads the commands that the page gives to people.
 func manual(t *testing.T) chapters {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(repository, "cmd/manual/containers.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	parts := strings.Split(string(b), "```\n")
-	if len(parts) != 7 { // words around three blocks
-		t.Fatalf("the page has %d parts; three blocks of commands are needed", len(parts))
-	}
-	return chapters{parts[1], parts[3], parts[5]}
+	page := manualtest.Open(t, "containers.md")
+	return chapters{page.Take(""), page.Take(""), page.Take("")}
 }
 
 // drill checks that the page has a command of scripts/compose.sh, for some node or for all, and returns it for a given node.

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
 )
@@ -50,7 +51,7 @@ func TestMigration(t *testing.T) {
 type migration struct {
 	t            *testing.T
 	former, next shell // as the administrator, with the program of each release
-	page         *page
+	page         *manualtest.Page
 	token        string
 	stops        []func() // of the running nodes
 }
@@ -70,7 +71,7 @@ func fill(t *testing.T, formerProgram, program, token, from string) *migration {
 	s.ok(`sed -E "s#(data_dir: |file: )#\1` + from + `/#" old/` + from + `/node.yaml > old/n1.yaml`)
 	s.ok(`for who in alice bob carol; do cp old/custodians/$who.key $who.identity; done`)
 	return &migration{
-		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program), page: readPage(t, "migrate.md"), token: token,
+		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program), page: manualtest.Open(t, "migrate.md"), token: token,
 	}
 }
 
@@ -110,8 +111,8 @@ func (m *migration) stop() {
 func (m *migration) stopFormer() {
 	m.startFormer()
 	m.configure("n1")
-	m.former.await(m.page.next("seal") + " --timeout 2m")
-	m.former.ok(m.page.next("log checkpoint"))
+	m.former.await(m.page.Command("seal") + " --timeout 2m")
+	m.former.ok(m.page.Command("log checkpoint"))
 	m.former.await(`conclave status -o json | jq -e '[.nodes[].applied] | unique | length == 1'`)
 	m.former.ok(getKeys + " > old/said/keys.now && mv old/said/keys.now old/said/keys.json") // stopping returned unused reservations
 	const early = "conclave migrate --config n1.yaml --out early.txt --from "
@@ -127,16 +128,16 @@ func (m *migration) formerFiles() string {
 
 // migrate is steps 2 to 4. Carol does not answer, and unseals all the same.
 func (m *migration) migrate() {
-	m.next.ok(m.page.next("migrate"))
+	m.next.ok(m.page.Command("migrate"))
 	q, err := epoch.ParseRequest(read(m.t, filepath.Join(m.next.dir, "request.txt")))
 	must(m.t, err)
-	answer := m.page.next("custodian answer") + " --give-up n1,n2,n3 --complete --fingerprint " + q.Node().Fingerprint().String()
+	answer := m.page.Command("custodian answer") + " --give-up n1,n2,n3 --complete --fingerprint " + q.Node().Fingerprint().String()
 	m.next.ok(answer + alicesPassphrase)
 	m.next.ok(strings.ReplaceAll(answer, "alice", "bob"))
-	m.next.ok(m.page.next("migrate"))
-	m.stops = append(m.stops, m.next.serve(m.page.next("server")))
+	m.next.ok(m.page.Command("migrate"))
+	m.stops = append(m.stops, m.next.serve(m.page.Command("server")))
 	m.next.await("conclave status") // sealed, with the former ca.crt and certificate
-	unseal := m.page.next("ceremony unseal")
+	unseal := m.page.Command("ceremony unseal")
 	m.next.ok(unseal + alicesPassphrase)
 	m.next.ok(strings.ReplaceAll(unseal, "alice", "carol"))
 	m.next.await("conclave health --config n1.yaml --service serving")
@@ -229,11 +230,8 @@ func (m *migration) checkClients() {
 }
 
 func (m *migration) checkHistory() {
-	m.next.ok(m.page.next("log export"))
-	m.next.ok(m.page.next("log verify"))
-	if len(m.page.commands) > 0 {
-		m.t.Errorf("the page has more commands: %q", m.page.commands)
-	}
+	m.next.ok(m.page.Command("log export"))
+	m.next.ok(m.page.Command("log verify"))
 	m.next.ok(`conclave log verify --from old/said/middle.note; conclave log verify old/said/log.jsonl --from old/said/middle.note
 		conclave log verify old/said/history/early_orders.proof.jsonl; conclave usage verify --data-dir old/n2/data
 		conclave log prove early/orders --out proof.jsonl; conclave log verify proof.jsonl`)

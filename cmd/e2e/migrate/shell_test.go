@@ -5,7 +5,6 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -100,32 +99,4 @@ func (s shell) serve(line string) (stop func()) {
 	}
 	s.t.Cleanup(stop)
 	return stop
-}
-
-// page holds the commands of a manual page that the test has not run yet.
-type page struct {
-	t        *testing.T
-	commands []string
-}
-
-func readPage(t *testing.T, name string) *page {
-	t.Helper()
-	p := &page{t: t}
-	for i, block := range strings.Split(string(read(t, filepath.Join("..", "..", "manual", name))), "```\n") {
-		if i%2 == 1 {
-			p.commands = append(p.commands, strings.Split(strings.TrimSpace(block), "\n")...)
-		}
-	}
-	return p
-}
-
-// next returns the page's next command, which must begin as the test expects.
-func (p *page) next(begins string) string {
-	p.t.Helper()
-	if len(p.commands) == 0 || !strings.HasPrefix(p.commands[0], "conclave "+begins) {
-		p.t.Fatalf("the next command on the page is not %q: %q", begins, p.commands)
-	}
-	command := p.commands[0]
-	p.commands = p.commands[1:]
-	return command
 }
