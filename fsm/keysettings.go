@@ -5,9 +5,11 @@ import (
 	"strings"
 )
 
-// ValidKeySettings runs those checks of a new key's settings that need no state, so that a client can refuse them before it writes anything.
+// ValidKeySettings runs those checks of a new key's settings that need no state, so that a client can refuse them
+// before it writes anything.
 func ValidKeySettings(c CreateKey) error {
-	return cmp.Or(ValidKeyName(string(c.Name)), validLabels(c.Labels), validMetadata(c.Metadata), validRotation(c.RotateEvery), c.Issues.check(c, origin{}))
+	return cmp.Or(ValidKeyName(string(c.Name)), validLabels(c.Labels), validMetadata(c.Metadata),
+		validRotation(c.RotateEvery), c.Issues.check(c, origin{}))
 }
 
 // ValidKeyInClass runs the checks that a class makes of a key's algorithm and of its own usage limit, for the same purpose.

@@ -105,7 +105,7 @@ func TestEveryRestrictingActionIsTriedWithSpellings(t *testing.T) {
 // spellingCluster has the provider sso, whose logins are proposed directly.
 type spellingCluster struct{ *transporttest.Cluster }
 
-func (c spellingCluster) state() *fsm.State { return c.Node("n1").Vault.Control.State() }
+func (c spellingCluster) state() *fsm.State { return c.Node("n1").Control.State() }
 
 func (c spellingCluster) person(role fsm.Role, name string) policy.Principal {
 	if role == fsm.RoleUser {
@@ -196,7 +196,7 @@ func TestAFactorResetFindsThePersonInEverySpelling(t *testing.T) {
 		for _, form := range forms {
 			n++
 			p := c.person(role, fmt.Sprintf("Kim%d", n))
-			_, err := c.Node("n1").Vault.Control.OrderOnce(t.Context(), p, fsm.EnrolFactor{Sealed: []byte("sealed")})
+			_, err := c.Node("n1").Control.OrderOnce(t.Context(), p, fsm.EnrolFactor{Sealed: []byte("sealed")})
 			must(t, err)
 			_, err = admin.ResetFactor(t.Context(), &vaultpb.ResetFactorRequest{Who: fmt.Sprintf(form, n), Reason: "lost"})
 			if kind.Of(err) != kind.NeedsApproval {

@@ -43,7 +43,7 @@ hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 020000, thread
 	s.run("init --dev --config n1.yaml --out admin")
 	output, err := os.Create(s.path("output"))
 	s.check(err)
-	defer output.Close()
+	defer func() { _ = output.Close() }()
 	server := s.command(t.Context(), "server --config n1.yaml")
 	server.Stderr = output
 	s.check(server.Start())

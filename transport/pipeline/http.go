@@ -71,7 +71,9 @@ func serveUntil(ctx context.Context, server *http.Server, l net.Listener) error 
 	if server.Shutdown(patience) != nil {
 		_ = server.Close() // the node is stopping either way
 	}
-	<-ended
+	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
 	return nil
 }
 

@@ -121,7 +121,8 @@ func (l *Logins) Login(ctx context.Context, provider, token string, secret [32]b
 	}
 	// At feature level 1, Apply refuses only the spelling that was denied.
 	if d, denied := a.DeniesAlike(open.Name); denied && d.Identity != open.Name && s.FeatureLevel() < 2 {
-		return fsm.Certificate{}, 0, fmt.Errorf("%w: %s/%s was denied at index %d; ask an administrator", policy.ErrDenied, a.Name, d.Identity, d.Index)
+		return fsm.Certificate{}, 0, fmt.Errorf("%w: %s/%s was denied at index %d; ask an administrator",
+			policy.ErrDenied, a.Name, d.Identity, d.Index)
 	}
 	if err := l.plane.Tell(ctx, open); err != nil {
 		return fsm.Certificate{}, 0, err

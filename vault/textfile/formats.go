@@ -83,9 +83,11 @@ var formats = []struct {
 }{
 	{true, regexp.MustCompile(`^30(80|82....|83......)02010330`), "a PKCS #12 bundle; convert it with: openssl pkcs12 -in FILE -noenc"},
 	{true, regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`), "PKCS #7; convert it with: openssl pkcs7 -inform der -in FILE -print_certs"},
-	{true, regexp.MustCompile(`^30.{6,12}06092a864886f70d01050d`), "an encrypted private key; decrypt it with: openssl pkey -inform der -in FILE"},
+	{true, regexp.MustCompile(`^30.{6,12}06092a864886f70d01050d`),
+		"an encrypted private key; decrypt it with: openssl pkey -inform der -in FILE"},
 	{true, regexp.MustCompile(`^(feedfeed|cececece)0000000[12]`), "a Java keystore; convert it with: keytool -importkeystore"},
-	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key; decrypt it with: openssl pkey -in FILE"},
+	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`),
+		"an encrypted private key; decrypt it with: openssl pkey -in FILE"},
 	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key; convert a copy with: ssh-keygen -p -m PKCS8 -f COPY"},
 	{false, regexp.MustCompile(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
 	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA`), "an OpenSSH public key"},
@@ -100,7 +102,8 @@ var formats = []struct {
 	{false, regexp.MustCompile(`BEGIN CERTIFICATE-`), "a certificate"},
 }
 
-// Format names what a file holds, with the conversion to PEM if there is one. It returns "" for an unknown format, and never quotes the file.
+// Format names what a file holds, with the conversion to PEM if there is one. It returns "" for an unknown format,
+// and never quotes the file.
 func Format(file []byte) string {
 	head, text := hex.AppendEncode(nil, file[:min(len(file), 32)]), Unmarked(file)
 	defer clear(head)
@@ -174,7 +177,8 @@ const minSignature = 48
 // Signature decodes a binary signature that was saved in hexadecimal or base64. It returns any other file unchanged.
 func Signature(file []byte) []byte {
 	text := string(bytes.Join(bytes.Fields(Unmarked(file)), nil))
-	for _, decode := range []func(string) ([]byte, error){hex.DecodeString, base64.RawStdEncoding.DecodeString, base64.RawURLEncoding.DecodeString} {
+	decoders := []func(string) ([]byte, error){hex.DecodeString, base64.RawStdEncoding.DecodeString, base64.RawURLEncoding.DecodeString}
+	for _, decode := range decoders {
 		if raw, err := decode(strings.TrimRight(text, "=")); err == nil && len(raw) >= minSignature {
 			return raw
 		}

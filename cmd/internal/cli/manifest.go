@@ -208,7 +208,7 @@ func (s keySpec) command() fsm.CreateKey {
 	}
 	for _, link := range s.Links {
 		name, target, _ := strings.Cut(link, "=")
-		c.Metadata.Links = append(c.Metadata.Links, fsm.Link{Kind: fsm.LinkKind(name), Target: target})
+		c.Links = append(c.Links, fsm.Link{Kind: fsm.LinkKind(name), Target: target})
 	}
 	return c
 }

@@ -114,7 +114,7 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 		{name: "restriction-unheard", fault: true, cause: func(w *world) {
 			g := w.graced(3, time.Hour)
 			w.isolate("n3")
-			g.held(w.leader("n1", "n2"), suspendEtcd, "n3")
+			_ = g.held(w.leader("n1", "n2"), suspendEtcd, "n3")
 		}},
 		{name: "restart-needs-custodians", fault: true, late: true, cause: func(w *world) {
 			w.peers = true

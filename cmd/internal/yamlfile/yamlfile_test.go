@@ -51,7 +51,7 @@ var refused = map[string]string{
 	"{\n\"list\": null}":    "line 2 has no value",
 	"list: a":               "list must be a list",
 	"every: 90":             "not a duration",
-	"nmae: a":               "field nmae not found",
+	"nick: a":               "field nick not found",
 	"name: a\n---\nname: b": "more than one document",
 	`{"on":true,"on":true}`: "already defined",
 }
