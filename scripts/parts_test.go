@@ -83,17 +83,17 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
 	for files, want := range map[string]string{
-		"README.md fsm/DESIGN.md":                    "",
-		"fsm/key.go cmd/internal/cli/key.go":         "vet static lint replay full e2e chaos upgrade migrate compose dear race",
-		"vault/keys_test.go":                         "vet static lint dear race",
-		"transport/kms/kms.go":                       "vet static lint full e2e chaos upgrade compose dear race kubernetes",
-		"transport/vaultpb/vault.proto":              "generate api full e2e chaos upgrade compose race modules",
-		"cmd/internal/legacy/state.go":               "vet static lint e2e chaos upgrade migrate compose dear",
-		"cmd/e2e/releases/releases.go":               "vet static lint replay e2e upgrade migrate dear",
-		"cmd/manual/sops.md":                         "e2e dear sops",
-		"interop/acme/certbot_test.go":               "lint modules certbot",
-		"interop/tools/cosign/go.mod":                "modules cosign",
-		"scripts/package/helm/templates/service.yml": "helm",
+		"README.md fsm/DESIGN.md":                      "",
+		"fsm/key.go cmd/internal/commands/keys/key.go": "vet static lint replay full e2e chaos upgrade migrate compose dear race",
+		"vault/keys_test.go":                           "vet static lint dear race",
+		"transport/kms/kms.go":                         "vet static lint full e2e chaos upgrade compose dear race kubernetes",
+		"transport/vaultpb/vault.proto":                "generate api full e2e chaos upgrade compose race modules",
+		"cmd/internal/legacy/state.go":                 "vet static lint e2e chaos upgrade migrate compose dear",
+		"cmd/e2e/releases/releases.go":                 "vet static lint replay e2e upgrade migrate dear",
+		"cmd/manual/sops.md":                           "e2e dear sops",
+		"interop/acme/certbot_test.go":                 "lint modules certbot",
+		"interop/tools/cosign/go.mod":                  "modules cosign",
+		"scripts/package/helm/templates/service.yml":   "helm",
 	} {
 		if got := s.plan(t, "-- "+files); got != want {
 			t.Errorf("%s\n got: %s\nwant: %s", files, got, want)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/bench"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/compliance"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
@@ -42,7 +43,7 @@ func deps() cli.Deps {
 		Custodian: func(env *cli.Env, c *cobra.Command) func() (string, crypto.Signer, func(), error) {
 			return custody.Approver(env, c)
 		},
-		Commands: func(env *cli.Env) []*cobra.Command {
+		Commands: commands.With(func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
 				server.InitCommand(), server.Command(cli.Version()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
@@ -53,6 +54,6 @@ func deps() cli.Deps {
 				all = append(all, more())
 			}
 			return all
-		},
+		}),
 	}
 }

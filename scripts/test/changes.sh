@@ -93,7 +93,7 @@ choose_for() {
   ! touches_code "$program" && ! touches "^cmd/e2e/upgrade/|^cmd/manual/upgrade|$releases" || parts+=(upgrade)
   ! touches_code '^(cmd/internal/(legacy|migrate|datadir|node|custody|token)|cluster|fsm|hsm)/|^go\.' &&
     ! touches_code '^cmd/internal/(nodesocket/|recovery/|commands/server/|config/member)' &&
-    ! touches_code '^vault/(ceremony|epoch|backup|journal|replica|seal|segment)/|^vault/ciphertext|^cmd/internal/cli/(log|usage)' &&
+    ! touches_code '^vault/(ceremony|epoch|backup|journal|replica|seal|segment)/|^vault/ciphertext|^cmd/internal/commands/audit/' &&
     ! touches "^cmd/e2e/migrate/|^cmd/manual/(migrate|manualtest/)|$releases" || parts+=(migrate)
   ! touches_code '^(cmd|transport)/|^go\.' &&
     ! touches '^cmd/e2e/compose/|^cmd/manual/containers|^Dockerfile|^\.dockerignore|^docker-compose|^scripts/(image|compose|build)' ||

@@ -29,9 +29,9 @@ product() {
 }
 
 # What several rows share.
-issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/cli/ca'
+issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
-p11='transport/p11/ cmd/internal/cli/p11'
+p11='transport/p11/ cmd/internal/commands/ops/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
 sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libnss_wrapper.so'
@@ -47,7 +47,7 @@ product rsyslog "rsyslog receives every record, although it is killed" \
   covers="vault/feed/ vault/usage/ cmd/internal/node/feeds"
 product rclone "rclone keeps an archive of the logs" \
   package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
-  covers="vault/archive/ vault/segment/ vault/usage/ cmd/internal/node/archive cmd/internal/cli/log cmd/internal/cli/usage"
+  covers="vault/archive/ vault/segment/ vault/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
 product certbot "certbot gets certificates from conclave-acme" \
   package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
 product cert-manager "cert-manager's own code issues certificates through Vault's PKI API" \
@@ -56,10 +56,10 @@ product browser "the driver of Chromium finds the faults that are planted in pag
   package=interop/browser install="$chromium"
 product console "the console works in Chromium" \
   package=interop/console pages="console" install="$chromium jq" \
-  covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/cli/console interop/browser/"
+  covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
 product nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
-  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/cli/renew"
+  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/ops/renew"
 product jwt "go-oidc verifies the tokens that a cluster issues" \
   package=interop/issuers tests="TestThePageOnJWTs" pages="jwt" covers="$issuer transport/publish/"
 product ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
@@ -67,7 +67,7 @@ product ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
   install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
 product kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
   package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
-  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/cli/kms Dockerfile scripts/image.sh"
+  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/commands/ops/kms Dockerfile scripts/image.sh"
 product helm "Helm installs the chart, and its pods form a cluster" \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
   pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
@@ -77,7 +77,7 @@ product pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign throug
 product cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
   package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-jar sign-windows sign-deb" tools="cosign" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
-  covers="$p11 $transit cmd/internal/pgp/ cmd/internal/cli/pgp cmd/internal/cli/request"
+  covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 product sops "SOPS keeps secrets in a git repository" \
   package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
 product vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -26,19 +27,19 @@ const (
 	// completionTime is for everything together: longer, and a person believes that the shell hangs.
 	completionTime = time.Second
 	// maxCompletions is how many names are offered. Nobody reads more, and each is asked for with its whole object.
-	maxCompletions = 5 * maxPage
+	maxCompletions = 5 * MaxPage
 )
 
 // errTooMany: what was typed so far fits more names than are offered.
 var errTooMany = errors.New("too many to list; type more of it")
 
-// completer asks the cluster for what can stand at the cursor. args are the arguments before it, typed its beginning.
-type completer func(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error)
+// Completer asks the cluster for what can stand at the cursor. args are the arguments before it, typed its beginning.
+type Completer func(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error)
 
-// completing makes a shell completion of ask. A shell has nowhere to show an error, so there is nothing to offer then.
-func (e *Env) completing(ask completer) cobra.CompletionFunc {
+// Completing makes a shell completion of ask. A shell has nowhere to show an error, so there is nothing to offer then.
+func (e *Env) Completing(ask Completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(cmd.Context(), e.deps.CompletionTime)
+		ctx, cancel := context.WithTimeout(cmd.Context(), e.Deps.CompletionTime)
 		defer cancel()
 		found, err := e.quietly(func(c *client.Client) ([]string, error) { return ask(ctx, c, cmd, args, typed) })
 		if errors.Is(err, errTooMany) {
@@ -57,14 +58,14 @@ func (e *Env) quietly(ask func(*client.Client) ([]string, error)) ([]string, err
 			return nil, fmt.Errorf("%q is no file", file)
 		}
 	}
-	e.flags.timeout, e.flags.discover = e.deps.CompletionTime, false
-	cfg, err := e.config()
+	e.Flags.timeout, e.Flags.Discover = e.Deps.CompletionTime, false
+	cfg, err := e.Config()
 	if err != nil {
 		return nil, err
 	}
 	cfg.Logger = nil
 	// A node that does not answer leaves time for at least two others.
-	cfg.AttemptTimeout = e.deps.CompletionTime / time.Duration(max(1, min(len(cfg.Addresses), 3)))
+	cfg.AttemptTimeout = e.Deps.CompletionTime / time.Duration(max(1, min(len(cfg.Addresses), 3)))
 	c, err := client.New(cfg)
 	if err != nil {
 		return nil, err
@@ -87,13 +88,13 @@ func offered(found []string, typed string) []string {
 	return fit
 }
 
-// described is a completion with words beside it. The shell's scripts cut at a colon, and a line break would be another completion.
-func described(name, words string) string {
+// Described is a completion with words beside it. The shell's scripts cut at a colon, and a line break would be another completion.
+func Described(name, words string) string {
 	return cobra.CompletionWithDesc(name, strings.ReplaceAll(quote.Printable(words), ":", "."))
 }
 
-// firstArgument offers something for the first argument alone.
-func firstArgument(ask completer) completer {
+// FirstArgument offers something for the first argument alone.
+func FirstArgument(ask Completer) Completer {
 	return func(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
 		if len(args) > 0 {
 			return nil, nil
@@ -102,15 +103,15 @@ func firstArgument(ask completer) completer {
 	}
 }
 
-// completeFlag offers what the cluster has for a flag.
-func (e *Env) completeFlag(c *cobra.Command, flag string, ask completer) {
-	if err := c.RegisterFlagCompletionFunc(flag, e.completing(ask)); err != nil {
+// CompleteFlag offers what the cluster has for a flag.
+func (e *Env) CompleteFlag(c *cobra.Command, flag string, ask Completer) {
+	if err := c.RegisterFlagCompletionFunc(flag, e.Completing(ask)); err != nil {
 		panic(err) // the flag is missing: shows in the first test
 	}
 }
 
-// complete offers fixed values for a flag.
-func complete(c *cobra.Command, flag string, values ...string) {
+// Complete offers fixed values for a flag.
+func Complete(c *cobra.Command, flag string, values ...string) {
 	fixed := func(_ *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		return offered(values, typed), cobra.ShellCompDirectiveNoFileComp
 	}
@@ -119,8 +120,8 @@ func complete(c *cobra.Command, flag string, values ...string) {
 	}
 }
 
-// files are the flags of commands of other packages that name a file or a folder and whose usage does not say so.
-var files = map[string]bool{"config": true, "out": true, "dir": true}
+// FileNames are the flags of commands of other packages that name a file or a folder and whose usage does not say so.
+var FileNames = map[string]bool{"config": true, "out": true, "dir": true}
 
 // withoutFiles keeps the shell from offering the names of files where none can stand: its default for everything else.
 func withoutFiles(c *cobra.Command) {
@@ -137,7 +138,7 @@ func withoutFiles(c *cobra.Command) {
 func flagWithoutFiles(c *cobra.Command, f *pflag.Flag) {
 	_, has := c.GetFlagCompletionFunc(f.Name)
 	switch kind, _ := pflag.UnquoteUsage(f); {
-	case has || files[f.Name] && kind != "directory" || kind == "file":
+	case has || FileNames[f.Name] && kind != "directory" || kind == "file":
 		return
 	case kind == "directory":
 		complete := func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -149,10 +150,10 @@ func flagWithoutFiles(c *cobra.Command, f *pflag.Flag) {
 	}
 }
 
-// keyNames are the keys that the caller may see. The cluster finds those that begin with what was typed.
-func keyNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, typed string) ([]string, error) {
+// KeyNames are the keys that the caller may see. The cluster finds those that begin with what was typed.
+func KeyNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, typed string) ([]string, error) {
 	var names []string
-	query := &vaultpb.ListKeysRequest{Prefix: typed, PageSize: maxPage}
+	query := &vaultpb.ListKeysRequest{Prefix: typed, PageSize: MaxPage}
 	next := func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }
 	for page, err := range client.Pages(ctx, c.ListKeys, query, next) {
 		if err != nil {
@@ -168,20 +169,20 @@ func keyNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []strin
 	return names, nil
 }
 
-// keySubjects are the subjects of events about those keys.
-func keySubjects(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
-	names, err := keyNames(ctx, c, cmd, args, strings.TrimPrefix(typed, keySubject))
+// KeySubjects are the subjects of events about those keys.
+func KeySubjects(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
+	names, err := KeyNames(ctx, c, cmd, args, strings.TrimPrefix(typed, KeySubject))
 	for i, n := range names {
-		names[i] = keySubject + n
+		names[i] = KeySubject + n
 	}
 	return names, err
 }
 
-// keySubject is before a key's name in the subject of its events.
-const keySubject = "key/"
+// KeySubject is before a key's name in the subject of its events.
+const KeySubject = "key/"
 
-// keyVersions are those of the key that stands before the flag, newest first.
-func keyVersions(ctx context.Context, c *client.Client, _ *cobra.Command, args []string, _ string) ([]string, error) {
+// KeyVersions are those of the key that stands before the flag, newest first.
+func KeyVersions(ctx context.Context, c *client.Client, _ *cobra.Command, args []string, _ string) ([]string, error) {
 	if len(args) == 0 {
 		return nil, nil
 	}
@@ -191,17 +192,17 @@ func keyVersions(ctx context.Context, c *client.Client, _ *cobra.Command, args [
 	}
 	var versions []string
 	for _, v := range slices.Backward(reply.GetKey().GetVersions()) {
-		versions = append(versions, described(strconv.FormatUint(uint64(v.GetVersion()), 10), v.GetState()))
+		versions = append(versions, Described(strconv.FormatUint(uint64(v.GetVersion()), 10), v.GetState()))
 	}
 	return versions, nil
 }
 
-// nodeNames are the nodes of the cluster.
-func nodeNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) ([]string, error) {
+// NodeNames are the nodes of the cluster.
+func NodeNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) ([]string, error) {
 	reply, err := c.ListNodes(ctx, &vaultpb.ListNodesRequest{})
 	var names []string
 	for _, n := range reply.GetItems() {
-		names = append(names, described(n.GetId(), n.GetDatacenter()+" "+n.GetHsm()))
+		names = append(names, Described(n.GetId(), n.GetDatacenter()+" "+n.GetHsm()))
 	}
 	return names, err
 }
@@ -209,7 +210,7 @@ func nodeNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []stri
 // certificates are those that may still be revoked, of the role and name that the flags name already.
 func certificates(ctx context.Context, c *client.Client, cmd *cobra.Command, role, name string) ([]*vaultpb.Certificate, error) {
 	var all []*vaultpb.Certificate
-	query := &vaultpb.ListCertificatesRequest{PageSize: maxPage}
+	query := &vaultpb.ListCertificatesRequest{PageSize: MaxPage}
 	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
 	for page, err := range client.Pages(ctx, c.ListCertificates, query, next) {
 		if err != nil {
@@ -227,19 +228,19 @@ func certificates(ctx context.Context, c *client.Client, cmd *cobra.Command, rol
 	return all, nil
 }
 
-func certificateHolders(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
+func CertificateHolders(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
 	all, err := certificates(ctx, c, cmd, cmd.Flag("role").Value.String(), "")
 	var names []string
 	for _, k := range all {
-		if n := described(k.GetName(), k.GetRole()); !slices.Contains(names, n) {
+		if n := Described(k.GetName(), k.GetRole()); !slices.Contains(names, n) {
 			names = append(names, n)
 		}
 	}
 	return names, err
 }
 
-// userNames are the users to whom the cluster has given certificates.
-func userNames(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
+// UserNames are the users to whom the cluster has given certificates.
+func UserNames(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
 	all, err := certificates(ctx, c, cmd, "user", "")
 	var names []string
 	for _, k := range all {
@@ -249,20 +250,20 @@ func userNames(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []st
 	return slices.Compact(names), err
 }
 
-// usersOfKey are those of the key that stands before the flag.
-func usersOfKey(ctx context.Context, c *client.Client, _ *cobra.Command, args []string, _ string) ([]string, error) {
+// UsersOfKey are those of the key that stands before the flag.
+func UsersOfKey(ctx context.Context, c *client.Client, _ *cobra.Command, args []string, _ string) ([]string, error) {
 	if len(args) == 0 {
 		return nil, nil
 	}
 	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: args[0]})
-	return usersOf(reply.GetKey()), err
+	return UsersOf(reply.GetKey()), err
 }
 
-func certificateSerials(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
+func CertificateSerials(ctx context.Context, c *client.Client, cmd *cobra.Command, _ []string, _ string) ([]string, error) {
 	all, err := certificates(ctx, c, cmd, cmd.Flag("role").Value.String(), cmd.Flag("name").Value.String())
 	var serials []string
 	for _, k := range all {
-		serials = append(serials, described(k.GetSerial(), k.GetRole()+" "+k.GetName()+" until "+k.GetNotAfter().AsTime().Format(time.DateOnly)))
+		serials = append(serials, Described(k.GetSerial(), k.GetRole()+" "+k.GetName()+" until "+k.GetNotAfter().AsTime().Format(time.DateOnly)))
 	}
 	return serials, err
 }
@@ -271,7 +272,7 @@ func certificateSerials(ctx context.Context, c *client.Client, cmd *cobra.Comman
 var purposes = [][2]string{{"genesis", "generate"}, {"unseal", "unseal"}, {"roster", "roster"}, {"appointment", "appoint"}}
 
 // ceremonies are the latest of each purpose: the cluster has no list of all.
-func ceremonies(open bool) completer {
+func ceremonies(open bool) Completer {
 	return func(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) ([]string, error) {
 		var ids []string
 		for _, purpose := range purposes {
@@ -281,7 +282,7 @@ func ceremonies(open bool) completer {
 			}
 			held := reply.GetCeremony()
 			if held.GetEndedAt() == nil || !open {
-				ids = append(ids, described(held.GetId(), purpose[1]+" "+held.GetPhase()))
+				ids = append(ids, Described(held.GetId(), purpose[1]+" "+held.GetPhase()))
 			}
 		}
 		return ids, nil
@@ -298,29 +299,29 @@ func (e *Env) completeOthers(root *cobra.Command) {
 		return c
 	}
 	if c := find("ceremony", "status"); c != nil {
-		c.ValidArgsFunction = e.completing(firstArgument(ceremonies(false)))
+		c.ValidArgsFunction = e.Completing(FirstArgument(ceremonies(false)))
 		var words []string
 		for _, purpose := range purposes {
 			words = append(words, purpose[1])
 		}
-		complete(c, "purpose", words...)
+		Complete(c, "purpose", words...)
 	}
 	if c := find("ceremony", "abort"); c != nil {
-		c.ValidArgsFunction = e.completing(firstArgument(ceremonies(true)))
+		c.ValidArgsFunction = e.Completing(FirstArgument(ceremonies(true)))
 	}
 	if c := find("ceremony", "roster"); c != nil {
-		e.completeFlag(c, "admit", nodeNames)
-		e.completeFlag(c, "leave-out", nodeNames)
+		e.CompleteFlag(c, "admit", NodeNames)
+		e.CompleteFlag(c, "leave-out", NodeNames)
 	}
 }
 
-// keyThenClass offers a key, then a class.
-func keyThenClass(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
+// KeyThenClass offers a key, then a class.
+func KeyThenClass(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
 	switch len(args) {
 	case 0:
-		return keyNames(ctx, c, cmd, args, typed)
+		return KeyNames(ctx, c, cmd, args, typed)
 	case 1:
-		return classNames(ctx, c, cmd, args, typed)
+		return ClassNames(ctx, c, cmd, args, typed)
 	}
 	return nil, nil
 }
@@ -333,8 +334,8 @@ var bashWords string
 
 // addCompletion adds the command "completion", and what the flags of every command offer.
 func (e *Env) addCompletion(root *cobra.Command) {
-	complete(root, "output", formats...)
-	complete(root, "color", colourings...)
+	Complete(root, "output", formats...)
+	Complete(root, "color", colourings...)
 	e.completeOthers(root)
 	withoutFiles(root)
 	root.InitDefaultCompletionCmd()
@@ -351,6 +352,24 @@ If it is not installed already, you can install it via your OS's package manager
 		if err := root.GenBashCompletionV2(&script, descriptions.Value.String() != "true"); err != nil {
 			return fmt.Errorf("making the script: %w", err)
 		}
-		return e.writeExact(script.String() + bashWords)
+		return e.WriteExact(script.String() + bashWords)
 	}
+}
+
+// ClassNames are the classes of the cluster.
+func ClassNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) ([]string, error) {
+	reply, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
+	var names []string
+	for _, class := range reply.GetItems() {
+		names = append(names, Described(class.GetName(), class.GetDescription()))
+	}
+	return names, err
+}
+
+func UsersOf(k *vaultpb.Key) []string {
+	var own fsm.Key
+	for _, l := range k.GetLabels() {
+		own.Labels = append(own.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
+	}
+	return own.Users()
 }

@@ -1,5 +1,5 @@
-// Package cli is the program's commands that speak to a running cluster: keys, cryptography, the cluster, certificates and the log;
-// and the frame in which other commands stand: connection flags, output, errors, exit codes.
+// Package cli is the frame in which all commands stand: the connection to a cluster, flags, input and output, paging, help,
+// completion, errors and exit codes. The commands are in cmd/internal/commands, and come in through Deps.Commands.
 //
 // Rules that users' scripts rely on: data on stdout, everything else on stderr; an error says what, why and the next command,
 // and its kind decides the exit code (package transport/kind); JSON is one object, lists are {"items": […], "next_page_token": …},

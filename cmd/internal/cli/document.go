@@ -19,25 +19,25 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// object is a JSON object whose members keep their order. Values are object, []any, string, bool, integers, json.Number,
+// Object is a JSON object whose members keep their order. Values are object, []any, string, bool, integers, json.Number,
 // time.Time, span or nil.
-type object []member
+type Object []member
 
 type member struct {
-	name  string
-	value any
+	Name  string
+	Value any
 }
 
-// span is a duration, which programs read as Go writes it (720h0m0s), and people in the way in which they write it (30d).
-type span time.Duration
+// Span is a duration, which programs read as Go writes it (720h0m0s), and people in the way in which they write it (30d).
+type Span time.Duration
 
 // MarshalText implements encoding.TextMarshaler.
-func (s span) MarshalText() ([]byte, error) { return []byte(time.Duration(s).String()), nil }
+func (s Span) MarshalText() ([]byte, error) { return []byte(time.Duration(s).String()), nil }
 
-func (s span) short() string {
+func (s Span) Short() string {
 	d := time.Duration(s)
-	if d != 0 && d%day == 0 {
-		return fmt.Sprintf("%dd", d/day)
+	if d != 0 && d%Day == 0 {
+		return fmt.Sprintf("%dd", d/Day)
 	}
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
@@ -54,52 +54,52 @@ func plain(v any) any {
 	switch v := v.(type) {
 	case time.Time:
 		return v.Format(time.RFC3339Nano)
-	case span:
+	case Span:
 		return time.Duration(v).String()
 	}
 	return v
 }
 
-// get returns a member's value; nil if there is none.
-func (o object) get(name string) any {
+// Get returns a member's value; nil if there is none.
+func (o Object) Get(name string) any {
 	for _, m := range o {
-		if m.name == name {
-			return m.value
+		if m.Name == name {
+			return m.Value
 		}
 	}
 	return nil
 }
 
-// without returns o without the named members.
-func (o object) without(names ...string) object {
-	return slices.DeleteFunc(slices.Clone(o), func(m member) bool { return slices.Contains(names, m.name) })
+// Without returns o without the named members.
+func (o Object) Without(names ...string) Object {
+	return slices.DeleteFunc(slices.Clone(o), func(m member) bool { return slices.Contains(names, m.Name) })
 }
 
-// with returns o with one more member at its end.
-func (o object) with(name string, value any) object {
+// With returns o with one more member at its end.
+func (o Object) With(name string, value any) Object {
 	return append(slices.Clip(o), member{name, value})
 }
 
-// set returns o with another value for a member that it has.
-func (o object) set(name string, value any) object {
+// Set returns o with another value for a member that it has.
+func (o Object) Set(name string, value any) Object {
 	o = slices.Clone(o)
-	o[slices.IndexFunc(o, func(m member) bool { return m.name == name })].value = value
+	o[slices.IndexFunc(o, func(m member) bool { return m.Name == name })].Value = value
 	return o
 }
 
 // MarshalJSON keeps the order.
-func (o object) MarshalJSON() ([]byte, error) {
+func (o Object) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
 	for i, m := range o {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		name, err := encode(m.name)
+		name, err := Encode(m.Name)
 		if err != nil {
 			return nil, err
 		}
-		value, err := encode(plain(m.value))
+		value, err := Encode(plain(m.Value))
 		if err != nil {
 			return nil, err
 		}
@@ -111,8 +111,8 @@ func (o object) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// encode is JSON without the escapes meant for HTML, which only make texts hard to read.
-func encode(v any) ([]byte, error) {
+// Encode is JSON without the escapes meant for HTML, which only make texts hard to read.
+func Encode(v any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -122,25 +122,25 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimRight(b.Bytes(), "\n"), nil
 }
 
-// documentOf turns what a command prints into an object: protobuf messages field by field, anything else by its own JSON.
-func documentOf(v any) (object, error) {
+// DocumentOf turns what a command prints into an object: protobuf messages field by field, anything else by its own JSON.
+func DocumentOf(v any) (Object, error) {
 	switch v := v.(type) {
-	case object:
+	case Object:
 		return v, nil
 	case *vaultpb.KeyReply: // the key is what was asked for; the index goes beside its fields
-		o := message(v.GetKey().ProtoReflect()).with("index", v.GetIndex())
+		o := Message(v.GetKey().ProtoReflect()).With("index", v.GetIndex())
 		if len(v.GetStillAdmitted()) > 0 { // after an update only: elsewhere an empty list would say that nobody is
-			o = o.with("still_admitted", message(v.ProtoReflect()).get("still_admitted"))
+			o = o.With("still_admitted", Message(v.ProtoReflect()).Get("still_admitted"))
 		}
 		return o, nil
 	case *vaultpb.ClassReply: // likewise
-		return message(v.GetClass().ProtoReflect()).with("index", v.GetIndex()), nil
+		return Message(v.GetClass().ProtoReflect()).With("index", v.GetIndex()), nil
 	case *vaultpb.IssuerReply:
-		return message(v.GetIssuer().ProtoReflect()).with("index", v.GetIndex()), nil
+		return Message(v.GetIssuer().ProtoReflect()).With("index", v.GetIndex()), nil
 	case proto.Message:
-		return message(v.ProtoReflect()), nil
+		return Message(v.ProtoReflect()), nil
 	}
-	text, err := encode(v)
+	text, err := Encode(v)
 	if err != nil {
 		return nil, err
 	}
@@ -150,10 +150,10 @@ func documentOf(v any) (object, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding JSON: %w", err)
 	}
-	if o, ok := tree.(object); ok {
+	if o, ok := tree.(Object); ok {
 		return o, nil
 	}
-	return object{{"value", tree}}, nil
+	return Object{{"value", tree}}, nil
 }
 
 // ordered reads one JSON value and keeps the order of objects.
@@ -164,7 +164,7 @@ func ordered(dec *json.Decoder) (any, error) {
 	}
 	switch token {
 	case json.Delim('{'):
-		o := object{}
+		o := Object{}
 		for dec.More() {
 			name, err := dec.Token()
 			if err != nil {
@@ -198,9 +198,9 @@ func ordered(dec *json.Decoder) (any, error) {
 	return token, nil
 }
 
-// message lists every field in the order of its number, set or not.
-func message(m protoreflect.Message) object {
-	o := object{}
+// Message lists every field in the order of its number, set or not.
+func Message(m protoreflect.Message) Object {
+	o := Object{}
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		o = append(o, member{string(fields.Get(i).Name()), fieldValue(m, fields.Get(i))})
@@ -241,20 +241,20 @@ func scalar(v protoreflect.Value, f protoreflect.FieldDescriptor) any {
 		case *timestamppb.Timestamp:
 			return m.AsTime()
 		case *durationpb.Duration:
-			return span(m.AsDuration())
+			return Span(m.AsDuration())
 		}
-		return message(v.Message())
+		return Message(v.Message())
 	}
 	return v.Interface()
 }
 
-func mapValue(m protoreflect.Map, f protoreflect.FieldDescriptor) object {
-	o := object{}
+func mapValue(m protoreflect.Map, f protoreflect.FieldDescriptor) Object {
+	o := Object{}
 	m.Range(func(k protoreflect.MapKey, v protoreflect.Value) bool {
 		o = append(o, member{k.String(), scalar(v, f.MapValue())})
 		return true
 	})
-	slices.SortFunc(o, func(a, b member) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(o, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
 	return o
 }
 
@@ -263,8 +263,8 @@ func isLabel(f protoreflect.FieldDescriptor) bool {
 	return f.Message() != nil && f.Message().FullName() == (*vaultpb.Label)(nil).ProtoReflect().Descriptor().FullName()
 }
 
-func labelsValue(list protoreflect.List) object {
-	o := object{}
+func labelsValue(list protoreflect.List) Object {
+	o := Object{}
 	for i := range list.Len() {
 		l := list.Get(i).Message().Interface().(*vaultpb.Label)
 		o = append(o, member{l.GetName(), l.GetValue()})
@@ -272,9 +272,9 @@ func labelsValue(list protoreflect.List) object {
 	return o
 }
 
-// encodeYAML writes the same tree that encode writes as JSON: the names, the types and the order are the document's, so the two
+// EncodeYAML writes the same tree that encode writes as JSON: the names, the types and the order are the document's, so the two
 // forms cannot drift apart. The result is one document and ends with a line break.
-func encodeYAML(v any) ([]byte, error) {
+func EncodeYAML(v any) ([]byte, error) {
 	node, err := yamlNode(v)
 	if err != nil {
 		return nil, err
@@ -294,14 +294,14 @@ func yamlNode(v any) (*yaml.Node, error) {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"}, nil
 	case string:
 		return yamlText(v), nil
-	case object:
+	case Object:
 		n := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 		for _, m := range v {
-			value, err := yamlNode(m.value)
+			value, err := yamlNode(m.Value)
 			if err != nil {
 				return nil, err
 			}
-			n.Content = append(n.Content, yamlText(m.name), value)
+			n.Content = append(n.Content, yamlText(m.Name), value)
 		}
 		return n, nil
 	case []any:
@@ -320,7 +320,7 @@ func yamlNode(v any) (*yaml.Node, error) {
 
 // yamlLiteral is a truth value or a number, in the digits that JSON gives it.
 func yamlLiteral(v any) (*yaml.Node, error) {
-	text, err := encode(v)
+	text, err := Encode(v)
 	if err != nil {
 		return nil, err
 	}

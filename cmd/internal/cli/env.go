@@ -32,61 +32,61 @@ import (
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
 // get it from Deps.Commands.
 type Env struct {
-	credentials []string // files that the command uses and --out must not replace
+	Protected []string // files that the command uses and --out must not replace
 
-	deps    Deps
-	flags   globals
+	Deps    Deps
+	Flags   globals
 	started bool
-	session bool            // the caller is who has logged in
+	Session bool            // the caller is who has logged in
 	args    []string        // of the command that was reached
 	loud    func()          // ends the quiet that the first Prompt began; nil: there was none
-	ctx     context.Context // of that command: a prompt or an input ends with it
-	looks   *look
+	Ctx     context.Context // of that command: a prompt or an input ends with it
+	looks   *Look
 }
 
 // globals are the flags of every command.
 type globals struct {
-	addr, caCert, cert, key string
-	tokenFile               string
-	discover                bool
+	addr, CaCert, Cert, Key string
+	TokenFile               string
+	Discover                bool
 	timeout                 time.Duration
-	requestID               string
+	RequestID               string
 	minIndex                uint64
-	output                  string
-	field                   string
-	yes                     bool
+	Output                  string
+	Field                   string
+	Yes                     bool
 	noPager                 bool
 	colour                  string
 }
 
 func (e *Env) globalFlags(f *pflag.FlagSet) {
-	f.StringVar(&e.flags.addr, "addr", "", "addresses of nodes, comma separated (CONCLAVE_ADDR)")
-	f.StringVar(&e.flags.caCert, "cacert", "", "`file` with the cluster's CA certificate (CONCLAVE_CACERT)")
-	f.StringVar(&e.flags.cert, "cert", "", "`file` with your certificate (CONCLAVE_CERT)")
-	f.StringVar(&e.flags.key, "key", "", "`file` with its private key (CONCLAVE_KEY)")
-	f.StringVar(&e.flags.tokenFile, "token-file", "", "`file` with an API token, which then says who you are (CONCLAVE_TOKEN_FILE)")
-	f.BoolVar(&e.flags.discover, "discover", false, "also use the addresses that the cluster lists")
-	f.DurationVar(&e.flags.timeout, "timeout", client.DefaultTimeout, "for the whole command; without it each call may take 30s, retries included")
+	f.StringVar(&e.Flags.addr, "addr", "", "addresses of nodes, comma separated (CONCLAVE_ADDR)")
+	f.StringVar(&e.Flags.CaCert, "cacert", "", "`file` with the cluster's CA certificate (CONCLAVE_CACERT)")
+	f.StringVar(&e.Flags.Cert, "cert", "", "`file` with your certificate (CONCLAVE_CERT)")
+	f.StringVar(&e.Flags.Key, "key", "", "`file` with its private key (CONCLAVE_KEY)")
+	f.StringVar(&e.Flags.TokenFile, "token-file", "", "`file` with an API token, which then says who you are (CONCLAVE_TOKEN_FILE)")
+	f.BoolVar(&e.Flags.Discover, "discover", false, "also use the addresses that the cluster lists")
+	f.DurationVar(&e.Flags.timeout, "timeout", client.DefaultTimeout, "for the whole command; without it each call may take 30s, retries included")
 	allowDays(f.Lookup("timeout"))
 	f.Lookup("timeout").DefValue = "0" // not shown: what it is without the flag is no time for the whole command
-	f.StringVar(&e.flags.requestID, "request-id", "", "`UUIDv7` of a write: repeats an earlier one instead of doing it again")
-	f.Uint64Var(&e.flags.minIndex, "min-index", 0, "answer from a state that has applied this `index`, as an earlier reply showed it")
-	f.StringVarP(&e.flags.output, "output", "o", formatTable, "table, wide (all columns, absolute times), json or yaml")
-	f.StringVar(&e.flags.colour, "color", colourAuto, "auto (on a terminal, unless NO_COLOR is set), always or never")
-	f.BoolVar(&e.flags.noPager, "no-pager", false, "do not show long answers in $PAGER")
-	f.StringVar(&e.flags.field, "field", "", "print one field alone, by its `path` in the object: versions.0.state")
+	f.StringVar(&e.Flags.RequestID, "request-id", "", "`UUIDv7` of a write: repeats an earlier one instead of doing it again")
+	f.Uint64Var(&e.Flags.minIndex, "min-index", 0, "answer from a state that has applied this `index`, as an earlier reply showed it")
+	f.StringVarP(&e.Flags.Output, "output", "o", formatTable, "table, wide (all columns, absolute times), json or yaml")
+	f.StringVar(&e.Flags.colour, "color", colourAuto, "auto (on a terminal, unless NO_COLOR is set), always or never")
+	f.BoolVar(&e.Flags.noPager, "no-pager", false, "do not show long answers in $PAGER")
+	f.StringVar(&e.Flags.Field, "field", "", "print one field alone, by its `path` in the object: versions.0.state")
 }
 
-// setting is a flag's value, else that of the environment variable.
-func (e *Env) setting(flag, variable string) string {
+// Setting is a flag's value, else that of the environment variable.
+func (e *Env) Setting(flag, variable string) string {
 	if flag != "" {
 		return flag
 	}
-	return e.deps.Getenv(variable)
+	return e.Deps.Getenv(variable)
 }
 
-func (e *Env) config() (client.Config, error) {
-	cfg, err := e.configOf(e.setting(e.flags.cert, "CONCLAVE_CERT"), e.setting(e.flags.key, "CONCLAVE_KEY"))
+func (e *Env) Config() (client.Config, error) {
+	cfg, err := e.ConfigOf(e.Setting(e.Flags.Cert, "CONCLAVE_CERT"), e.Setting(e.Flags.Key, "CONCLAVE_KEY"))
 	if err == nil {
 		err = e.LoadToken(&cfg)
 	}
@@ -95,55 +95,55 @@ func (e *Env) config() (client.Config, error) {
 
 // HasToken reports whether the flags or the environment give an API token.
 func (e *Env) HasToken() bool {
-	return e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE") != "" || e.Getenv("CONCLAVE_TOKEN") != ""
+	return e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE") != "" || e.Getenv("CONCLAVE_TOKEN") != ""
 }
 
 // LoadToken puts that token into a configuration; for who has neither token nor certificate, the session of his login.
 func (e *Env) LoadToken(cfg *client.Config) error {
 	cfg.APIToken = strings.TrimSpace(e.Getenv("CONCLAVE_TOKEN"))
-	file := e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE")
+	file := e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE")
 	if file == "" && cfg.APIToken == "" && len(cfg.Certificate.Certificate) == 0 {
-		session := sessionFile(e, cfg.CACert)
+		session := SessionFile(e, cfg.CACert)
 		if _, err := os.Stat(session); err == nil {
-			file, e.session = session, true
+			file, e.Session = session, true
 		}
 	}
 	if file != "" {
 		if err := cfg.LoadToken(file); err != nil {
-			return badArgument(err.Error(), "")
+			return BadArgument(err.Error(), "")
 		}
 	}
 	return nil
 }
 
-// configOf is for whose certificate and key lie in these files, or for one who has none.
-func (e *Env) configOf(cert, key string) (client.Config, error) {
-	cfg := client.Config{Addresses: e.addresses(), Discover: e.flags.discover, Timeout: e.flags.timeout, Token: e.flags.minIndex}
-	cfg.Logger = slog.New(&waiting{Handler: slog.DiscardHandler, say: e.say})
-	ca := e.setting(e.flags.caCert, "CONCLAVE_CACERT")
+// ConfigOf is for whose certificate and key lie in these files, or for one who has none.
+func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
+	cfg := client.Config{Addresses: e.Addresses(), Discover: e.Flags.Discover, Timeout: e.Flags.timeout, Token: e.Flags.minIndex}
+	cfg.Logger = slog.New(&waiting{Handler: slog.DiscardHandler, say: e.Say})
+	ca := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
 	switch {
 	case len(cfg.Addresses) == 0:
-		return cfg, badArgument("no address of a node is given", "export CONCLAVE_ADDR=host:port   (or --addr)")
+		return cfg, BadArgument("no address of a node is given", "export CONCLAVE_ADDR=host:port   (or --addr)")
 	case ca == "":
-		return cfg, badArgument("no CA certificate of the cluster is given", "export CONCLAVE_CACERT=FILE   (or --cacert)")
+		return cfg, BadArgument("no CA certificate of the cluster is given", "export CONCLAVE_CACERT=FILE   (or --cacert)")
 	case (cert == "") != (key == ""):
-		return cfg, badArgument("a certificate and its private key come together, and one of them is not given", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
+		return cfg, BadArgument("a certificate and its private key come together, and one of them is not given", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
 	if err := cfg.LoadFiles(ca, cert, key); err != nil {
-		return cfg, badArgument(err.Error(), "")
+		return cfg, BadArgument(err.Error(), "")
 	}
 	return cfg, nil
 }
 
 // Client makes a client from the flags and the environment. The caller closes it.
 func (e *Env) Client() (*client.Client, error) {
-	cfg, err := e.config()
+	cfg, err := e.Config()
 	if err != nil {
 		return nil, err
 	}
 	c, err := client.New(cfg)
 	if err != nil {
-		return nil, badArgument(err.Error(), "")
+		return nil, BadArgument(err.Error(), "")
 	}
 	if cfg.APIToken != "" {
 		cfg.Certificate.Certificate = nil // its end does not matter
@@ -174,7 +174,7 @@ func (w *waiting) Handle(_ context.Context, r slog.Record) error {
 	}
 	r.Attrs(func(a slog.Attr) bool {
 		if !w.told.Swap(true) {
-			w.say("%s, still trying (Ctrl-C ends it): %s", r.Message, oneLine(a.Value.String()))
+			w.say("%s, still trying (Ctrl-C ends it): %s", r.Message, OneLine(a.Value.String()))
 		}
 		return false
 	})
@@ -200,8 +200,8 @@ type Invited interface {
 // Who follows the cluster's rosters needs no authority: whatever he gives or signs rests on signatures of its nodes and custodians. So no lost or replaced authority keeps
 // custodians from unsealing.
 func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, follows func(clusterID string) bool) (grpc.ClientConnInterface, error) {
-	cfg, err := e.configOf("", "")
-	if known, ok := key.(Invited); ok && e.setting(e.flags.caCert, "CONCLAVE_CACERT") == "" {
+	cfg, err := e.ConfigOf("", "")
+	if known, ok := key.(Invited); ok && e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT") == "" {
 		if addresses, authority := known.Cluster(); authority != nil {
 			cfg.CACert, err = authority, nil
 			if len(cfg.Addresses) == 0 {
@@ -214,11 +214,11 @@ func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, fol
 	}
 	trusted, err := pki.ParseTrusted(cfg.CACert)
 	if err != nil {
-		return nil, badArgument("the CA certificate of the cluster: "+err.Error(), "export CONCLAVE_CACERT=FILE   (or --cacert)")
+		return nil, BadArgument("the CA certificate of the cluster: "+err.Error(), "export CONCLAVE_CACERT=FILE   (or --cacert)")
 	}
 	cluster, err := trusted.Cluster()
 	if err != nil {
-		return nil, badArgument("the CA certificate of the cluster: "+err.Error(), "export CONCLAVE_CACERT=FILE   (or --cacert)")
+		return nil, BadArgument("the CA certificate of the cluster: "+err.Error(), "export CONCLAVE_CACERT=FILE   (or --cacert)")
 	}
 	// Whoever unseals a cluster that was off for years finds certificates that ended long ago, and no node can renew one before.
 	cfg.Verify = func(chain []*x509.Certificate) error {
@@ -235,21 +235,21 @@ func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, fol
 	}
 	c, err := client.New(cfg)
 	if err != nil {
-		return nil, badArgument(err.Error(), "")
+		return nil, BadArgument(err.Error(), "")
 	}
 	return c, nil
 }
 
 // Stderr is where progress and messages go.
-func (e *Env) Stderr() io.Writer { return messages{e.deps.Stderr} }
+func (e *Env) Stderr() io.Writer { return messages{e.Deps.Stderr} }
 
-// say writes a message for people.
-func (e *Env) say(format string, args ...any) {
-	_, _ = fmt.Fprintln(e.deps.Stderr, quote.Printable(fmt.Sprintf(format, args...))) // stderr is where an error would go
+// Say writes a message for people.
+func (e *Env) Say(format string, args ...any) {
+	_, _ = fmt.Fprintln(e.Deps.Stderr, quote.Printable(fmt.Sprintf(format, args...))) // stderr is where an error would go
 }
 
-// withClient makes a command's RunE of a function that needs the cluster.
-func (e *Env) withClient(run func(cmd *cobra.Command, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
+// WithClient makes a command's RunE of a function that needs the cluster.
+func (e *Env) WithClient(run func(cmd *cobra.Command, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := e.Client()
 		if err != nil {
@@ -260,8 +260,8 @@ func (e *Env) withClient(run func(cmd *cobra.Command, c *client.Client, args []s
 	}
 }
 
-// badArgument is an error of kind INVALID_ARGUMENT; try may be empty.
-func badArgument(why, try string) error {
+// BadArgument is an error of kind INVALID_ARGUMENT; try may be empty.
+func BadArgument(why, try string) error {
 	var metadata map[string]string
 	if try != "" {
 		metadata = map[string]string{kind.MetaTry: try}
@@ -271,18 +271,18 @@ func badArgument(why, try string) error {
 
 // PrintText writes lines for people to stdout, without what could steer a terminal, or, where the user wants the object, v.
 func (e *Env) PrintText(v any, text string) error {
-	if e.structured() {
+	if e.Structured() {
 		return e.Print(v)
 	}
-	text = printableLines(text)
-	if wide := e.look().width; wide > 0 {
+	text = PrintableLines(text)
+	if wide := e.Look().width; wide > 0 {
 		var b strings.Builder
 		for line := range strings.Lines(text) {
 			b.WriteString(hanging(strings.TrimSuffix(line, "\n"), wide))
 		}
 		text = b.String()
 	}
-	return e.write(text)
+	return e.WriteText(text)
 }
 
 // hanging breaks a line where the terminal ends, and goes on below its last column; a command so that it can be copied.
@@ -301,8 +301,8 @@ func hanging(line string, wide int) string {
 	return line[:start] + strings.ReplaceAll(strings.TrimSuffix(wrapped(strings.TrimLeft(line[start:], " "), wide-start), "\n"), "\n", indent) + "\n"
 }
 
-// printableLines is quote.Printable for a text of several lines, each with its end.
-func printableLines(text string) string {
+// PrintableLines is quote.Printable for a text of several lines, each with its end.
+func PrintableLines(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		b.WriteString(quote.Printable(strings.TrimSuffix(line, "\n")) + "\n")
@@ -311,50 +311,50 @@ func printableLines(text string) string {
 }
 
 // Getenv reads the environment that the program was given.
-func (e *Env) Getenv(name string) string { return e.deps.Getenv(name) }
+func (e *Env) Getenv(name string) string { return e.Deps.Getenv(name) }
 
 // Credentials are where the cluster is and who the caller is, as the flags and the environment say: addresses and files.
 func (e *Env) Credentials() (addresses []string, ca, cert, key string) {
-	return e.addresses(), e.setting(e.flags.caCert, "CONCLAVE_CACERT"), e.setting(e.flags.cert, "CONCLAVE_CERT"), e.setting(e.flags.key, "CONCLAVE_KEY")
+	return e.Addresses(), e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT"), e.Setting(e.Flags.Cert, "CONCLAVE_CERT"), e.Setting(e.Flags.Key, "CONCLAVE_KEY")
 }
 
-func (e *Env) addresses() []string {
-	return strings.FieldsFunc(e.setting(e.flags.addr, "CONCLAVE_ADDR"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+func (e *Env) Addresses() []string {
+	return strings.FieldsFunc(e.Setting(e.Flags.addr, "CONCLAVE_ADDR"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 }
 
-var errNotConfirmed = errors.New("the answer was not yes; nothing was done")
+var ErrNotConfirmed = errors.New("the answer was not yes; nothing was done")
 
-const yesFlag = "yes"
+const YesFlag = "yes"
 
-// asksFirst gives a command the flag that spares the question of confirm. A command that has it is never suggested for another word.
-func (e *Env) asksFirst(c *cobra.Command) {
-	c.Flags().BoolVar(&e.flags.yes, yesFlag, false, "do not ask on a terminal before it is done")
+// AsksFirst gives a command the flag that spares the question of confirm. A command that has it is never suggested for another word.
+func (e *Env) AsksFirst(c *cobra.Command) {
+	c.Flags().BoolVar(&e.Flags.Yes, YesFlag, false, "do not ask on a terminal before it is done")
 }
 
-// confirm asks the person at the terminal before something that cannot be taken back, or that stops others. what says in sentences what
+// Confirm asks the person at the terminal before something that cannot be taken back, or that stops others. what says in sentences what
 // will happen, and to what. Where stdin is no terminal, as in most scripts, and with --yes nobody is asked.
-func (e *Env) confirm(ctx context.Context, what string) error {
-	if e.flags.yes || !e.person() {
+func (e *Env) Confirm(ctx context.Context, what string) error {
+	if e.Flags.Yes || !e.Person() {
 		return nil
 	}
-	answer, err := terminal.Ask(ctx, printableLines(what)+"Type yes to go on: ")
+	answer, err := terminal.Ask(ctx, PrintableLines(what)+"Type yes to go on: ")
 	if err == nil && answer != "yes" {
-		err = errNotConfirmed
+		err = ErrNotConfirmed
 	}
 	return err
 }
 
-// decide is confirm for what whoever wrote a script could not know: without a terminal it takes --yes.
-func (e *Env) decide(ctx context.Context, what string) error {
-	if !e.flags.yes && !e.person() {
-		return badArgument(what+" Nothing was done", "the same command with --yes, if that is meant")
+// Decide is confirm for what whoever wrote a script could not know: without a terminal it takes --yes.
+func (e *Env) Decide(ctx context.Context, what string) error {
+	if !e.Flags.Yes && !e.Person() {
+		return BadArgument(what+" Nothing was done", "the same command with --yes, if that is meant")
 	}
-	return e.confirm(ctx, what)
+	return e.Confirm(ctx, what)
 }
 
-// person reports whether somebody sits at the terminal.
-func (e *Env) person() bool {
-	in, ok := e.deps.Stdin.(*os.File)
+// Person reports whether somebody sits at the terminal.
+func (e *Env) Person() bool {
+	in, ok := e.Deps.Stdin.(*os.File)
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
@@ -363,7 +363,7 @@ func (e *Env) Prompt(ctx context.Context, question string) ([]byte, error) {
 	if e.loud == nil {
 		e.loud = terminal.Quiet()
 	}
-	return terminal.Secret(ctx, strings.TrimSuffix(wrapped(printableLines(question), columns(e.deps.Stderr)), "\n"))
+	return terminal.Secret(ctx, strings.TrimSuffix(wrapped(PrintableLines(question), columns(e.Deps.Stderr)), "\n"))
 }
 
 // Ask is Prompt for an answer that may be seen.
@@ -371,12 +371,12 @@ func (e *Env) Ask(ctx context.Context, question string) (string, error) {
 	if e.loud == nil {
 		e.loud = terminal.Quiet()
 	}
-	return terminal.Line(ctx, strings.TrimSuffix(wrapped(printableLines(question), columns(e.deps.Stderr)), "\n")+": ")
+	return terminal.Line(ctx, strings.TrimSuffix(wrapped(PrintableLines(question), columns(e.Deps.Stderr)), "\n")+": ")
 }
 
 // Fit breaks a text between words where w ends, if that is a terminal. The text has no line break at its end, and gets none.
 func Fit(w io.Writer, text string) string {
-	if !isTerminal(Unfiltered(w)) {
+	if !IsTerminal(Unfiltered(w)) {
 		return text
 	}
 	return strings.TrimSuffix(wrapped(text, columns(w)), "\n")
@@ -390,13 +390,13 @@ func Rows(text string) int { return strings.Count(wrapped(text, 80), "\n") }
 func (e *Env) bound(cmd *cobra.Command) (context.CancelFunc, error) {
 	ctx, cancel := cmd.Context(), context.CancelFunc(func() {})
 	if cmd.Flags().Changed("timeout") {
-		if e.flags.timeout <= 0 {
-			return nil, badArgument("--timeout must be longer than zero", "")
+		if e.Flags.timeout <= 0 {
+			return nil, BadArgument("--timeout must be longer than zero", "")
 		}
-		ctx, cancel = context.WithTimeout(ctx, e.flags.timeout)
+		ctx, cancel = context.WithTimeout(ctx, e.Flags.timeout)
 		cmd.SetContext(ctx)
 	}
-	e.ctx = ctx
+	e.Ctx = ctx
 	return cancel, nil
 }
 
@@ -405,7 +405,7 @@ func (e *Env) bound(cmd *cobra.Command) (context.CancelFunc, error) {
 func unknown(root *cobra.Command, word string) error {
 	var meant []string
 	add := func(c *cobra.Command) {
-		if c.IsAvailableCommand() && c.Flags().Lookup(yesFlag) == nil {
+		if c.IsAvailableCommand() && c.Flags().Lookup(YesFlag) == nil {
 			meant = append(meant, c.CommandPath())
 		}
 	}
@@ -422,5 +422,5 @@ func unknown(root *cobra.Command, word string) error {
 	if len(meant) == 0 {
 		meant = []string{root.Name() + " --help"}
 	}
-	return badArgument(fmt.Sprintf("unknown command %q", word), strings.Join(meant, ", "))
+	return BadArgument(fmt.Sprintf("unknown command %q", word), strings.Join(meant, ", "))
 }

@@ -1,34 +1,41 @@
 package cli
 
 import (
+	"crypto/sha256"
+	"crypto/sha512"
 	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/duration"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// splitPairs reads the k=v arguments of a flag; a name twice is refused, because only one of them could count.
-func splitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
+// SplitPairs reads the k=v arguments of a flag; a name twice is refused, because only one of them could count.
+func SplitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
 	var pairs []*vaultpb.Label
 	seen := map[string]bool{}
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
-			return nil, badArgument(fmt.Sprintf("--%s %q is not name=value", flag, arg), "")
+			return nil, BadArgument(fmt.Sprintf("--%s %q is not name=value", flag, arg), "")
 		}
 		if seen[name] {
-			return nil, badArgument(fmt.Sprintf("--%s names %q twice", flag, name), "")
+			return nil, BadArgument(fmt.Sprintf("--%s names %q twice", flag, name), "")
 		}
 		seen[name] = true
 		pairs = append(pairs, &vaultpb.Label{Name: name, Value: value})
@@ -65,7 +72,7 @@ func checkPairs(cmd *cobra.Command) error {
 				}
 			}
 			if at >= 0 {
-				return badArgument(fmt.Sprintf(`--%s takes one at a time, and %q looks like several; a comma that belongs to the value is written '\,'`, flag, arg), severally(f, arg[:at], arg[at+1:]))
+				return BadArgument(fmt.Sprintf(`--%s takes one at a time, and %q looks like several; a comma that belongs to the value is written '\,'`, flag, arg), severally(f, arg[:at], arg[at+1:]))
 			}
 			args[i] = nextPair.ReplaceAllStringFunc(arg, func(next string) string { return next[strings.Index(next, ","):] })
 		}
@@ -84,9 +91,9 @@ func severally(f *pflag.Flag, first, rest string) string {
 	return fmt.Sprintf("--%s %s --%[1]s %[3]s", f.Name, first, strings.TrimSpace(rest))
 }
 
-// contextOf reads the --context arguments of a cipher.
-func contextOf(args []string) (map[string]string, error) {
-	pairs, err := splitPairs("context", args)
+// ContextOf reads the --context arguments of a cipher.
+func ContextOf(args []string) (map[string]string, error) {
+	pairs, err := SplitPairs("context", args)
 	if err != nil || len(pairs) == 0 {
 		return nil, err
 	}
@@ -97,70 +104,70 @@ func contextOf(args []string) (map[string]string, error) {
 	return context, nil
 }
 
-const day = 24 * time.Hour
+const Day = 24 * time.Hour
 
 // period is a flag that writes a duration into a message, as people write cryptoperiods: 90d, 1y, 12h30m; 0 for none. A year has 365 days.
-// versionNumber is of a key. An explicit 0 is refused, because it would stand for all of them: a script that counts back from a new key's first one would end the key.
-type versionNumber struct{ into *uint32 }
+// VersionNumber is of a key. An explicit 0 is refused, because it would stand for all of them: a script that counts back from a new key's first one would end the key.
+type VersionNumber struct{ Into *uint32 }
 
 // String implements pflag.Value.
-func (v versionNumber) String() string {
-	if *v.into == 0 {
+func (v VersionNumber) String() string {
+	if *v.Into == 0 {
 		return ""
 	}
-	return strconv.FormatUint(uint64(*v.into), 10)
+	return strconv.FormatUint(uint64(*v.Into), 10)
 }
 
 // Set implements pflag.Value.
-func (v versionNumber) Set(text string) error {
+func (v VersionNumber) Set(text string) error {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err == nil && n == 0 {
 		err = errors.New("versions are counted from 1; leave the flag out if you mean none in particular")
 	}
-	*v.into = uint32(n)
+	*v.Into = uint32(n)
 	return err
 }
 
 // Type implements pflag.Value.
-func (versionNumber) Type() string { return "number" }
+func (VersionNumber) Type() string { return "number" }
 
-// instant is a time as text, which parseTime and parseSince read. An empty one is refused: it is a variable that a script has not set, and without the date a key would be made that never ends.
-type instant struct{ into *string }
+// Instant is a time as text, which parseTime and parseSince read. An empty one is refused: it is a variable that a script has not set, and without the date a key would be made that never ends.
+type Instant struct{ Into *string }
 
 // String implements pflag.Value.
-func (i instant) String() string { return *i.into }
+func (i Instant) String() string { return *i.Into }
 
 // Set implements pflag.Value.
-func (i instant) Set(text string) error {
-	if *i.into = text; text == "" {
+func (i Instant) Set(text string) error {
+	if *i.Into = text; text == "" {
 		return errors.New("it is empty; leave the flag out if you mean no time")
 	}
 	return nil
 }
 
 // Type implements pflag.Value.
-func (instant) Type() string { return "time" }
+func (Instant) Type() string { return "time" }
 
-type period struct{ into **durationpb.Duration }
+type Period struct{ Into **durationpb.Duration }
 
 // String implements pflag.Value.
-func (p period) String() string {
-	return span((*p.into).AsDuration()).short()
+func (p Period) String() string {
+	return Span((*p.Into).AsDuration()).Short()
 }
 
 // Set implements pflag.Value.
-func (p period) Set(text string) error {
-	d, err := parseSpan(text)
-	if *p.into = durationpb.New(d); d == 0 {
-		*p.into = nil
+func (p Period) Set(text string) error {
+	d, err := ParseSpan(text)
+	if *p.Into = durationpb.New(d); d == 0 {
+		*p.Into = nil
 	}
 	return err
 }
 
 // Type implements pflag.Value.
-func (period) Type() string { return "duration" }
+func (Period) Type() string { return "duration" }
 
-func parseSpan(text string) (time.Duration, error) { return duration.Parse(text) }
+func ParseSpan(text string) (time.Duration, error) { return duration.Parse(text) }
 
 // days lets a plain duration flag take what every other duration takes: 1d, 1y.
 type days struct{ pflag.Value }
@@ -198,3 +205,90 @@ func (s *single) Set(text string) error {
 	s.given = &text
 	return s.Value.Set(text)
 }
+
+// NameArg is a command of exactly one name, which the shell can complete.
+func NameArg(e *Env, names Completer, use, short string, run func(cmd *cobra.Command, c *client.Client, name string) error) *cobra.Command {
+	return &cobra.Command{
+		Use: use + " NAME", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: e.Completing(FirstArgument(names)),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error { return run(cmd, c, args[0]) }),
+	}
+}
+
+func AlgorithmNames() []string {
+	var all []string
+	for _, a := range hsm.Algorithms() {
+		all = append(all, string(a))
+	}
+	return all
+}
+
+// Required marks a flag; that it exists is the caller's word, so a mistake shows in the first test.
+func Required(c *cobra.Command, flags ...string) {
+	for _, f := range flags {
+		if err := c.MarkFlagRequired(f); err != nil {
+			panic(err)
+		}
+	}
+}
+
+func ParseTime(flag, text string) (*timestamppb.Timestamp, error) {
+	if text == "" {
+		return nil, nil
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return nil, BadArgument(fmt.Sprintf("--%s %q is not a time like 2026-01-31T17:00:00Z", flag, text), "")
+	}
+	return timestamppb.New(t), nil
+}
+
+// ListFilter are the flags that choose among keys.
+func ListFilter(e *Env, c *cobra.Command, q *vaultpb.ListKeysRequest) {
+	s := c.Flags()
+	s.StringVar(&q.Prefix, "prefix", "", "only names that begin with this")
+	listflag.Var(s, &q.States, "state",
+		"only keys whose primary version is in one of these states, or any version if it is pre-active, active, compromised "+
+			"or to be destroyed; without it all but destroyed ones")
+	listflag.Var(s, &q.Classes, "class", "only keys of these classes")
+	listflag.Var(s, &q.Algorithms, "algorithm", "only keys for these algorithms")
+	listflag.LinesVar(s, &q.Labels, "label", "`name or name=value`, repeatable: only keys with all of these")
+	e.CompleteFlag(c, "prefix", KeyNames)
+	e.CompleteFlag(c, "class", ClassNames)
+	Complete(c, "algorithm", AlgorithmNames()...)
+	Complete(c, "state", StateNames()...)
+}
+
+func StateNames() []string {
+	var all []string
+	for s := fsm.StatePreActive; s <= fsm.StateDestroyedCompromised; s++ {
+		all = append(all, s.String())
+	}
+	return slices.Clip(all)
+}
+
+func WhyFlag(c *cobra.Command, reason *string, needed bool) {
+	c.Flags().StringVar(reason, "reason", "", "why, for the log")
+	if needed {
+		Required(c, "reason")
+	}
+}
+
+// ParseSince reads a moment, or how long ago it was; nil for none.
+func ParseSince(flag, text string, now time.Time) (*timestamppb.Timestamp, error) {
+	if text == "" {
+		return nil, nil
+	}
+	for _, form := range []string{time.RFC3339, time.DateOnly} { // a day begins at midnight UTC
+		if at, err := time.Parse(form, text); err == nil {
+			return timestamppb.New(at), nil
+		}
+	}
+	ago, err := ParseSpan(text)
+	if err != nil {
+		return nil, BadArgument(fmt.Sprintf("--%s %q is neither a time like 2030-01-31T12:00:00Z nor a duration like 24h or 7d", flag, text), "")
+	}
+	return timestamppb.New(now.Add(-ago)), nil
+}
+
+// DigestSizes are those of the hashes of the schemes, in bytes.
+var DigestSizes = []int{sha256.Size, sha512.Size384, sha512.Size}

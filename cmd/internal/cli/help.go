@@ -15,15 +15,17 @@ import (
 
 // groups of the commands, as the first help lists them. What is in none comes last.
 var groups = []struct{ title, commands string }{
-	{"Keys", "key class ca sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp usage apply export bulk incident lockdown"},
-	{"People and rights", "login logout factor provider grant deny grants roles group review can-i who-can why approval request report"},
-	{"Cluster", "status alerts console node log watch pki token agent kms-plugin p11 backup seal unseal ceremony custodian rehearse level clock actions"},
+	{"Keys", "key class sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp apply export bulk incident lockdown"},
+	{"Certificates for others", "ca"},
+	{"People and rights", "login logout factor provider grant deny grants roles group review can-i who-can why approval request"},
+	{"Audit", "log watch usage report"},
+	{"Cluster", "status alerts console node pki token agent kms-plugin p11 backup seal unseal ceremony custodian rehearse level clock actions"},
 	{"On a node's machine", "dev init server health doctor hsm log-key recover restore migrate"},
 }
 
 // addHelp gives every command a help that fits the terminal.
 func (e *Env) addHelp(root *cobra.Command) {
-	wide := columns(e.deps.Stdout)
+	wide := columns(e.Deps.Stdout)
 	for _, g := range groups {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for name := range strings.FieldsSeq(g.commands) {
@@ -41,7 +43,7 @@ func (e *Env) addHelp(root *cobra.Command) {
 		if text == "" {
 			text = c.Short
 		}
-		_ = e.paged(func() error { return e.write(wrapped(text, wide) + "\n" + howTo(c, wide)) }) // stdout is where an error would go
+		_ = e.paged(func() error { return e.WriteText(wrapped(text, wide) + "\n" + howTo(c, wide)) }) // stdout is where an error would go
 	})
 	e.addManual(root, wide)
 	refuseUnknownTopics(root)
@@ -63,7 +65,7 @@ func refuseUnknownTopics(root *cobra.Command) {
 					try += ", conclave help " + c.Name()
 				}
 			}
-			return badArgument(fmt.Sprintf("there is no topic %q", args[0]), try)
+			return BadArgument(fmt.Sprintf("there is no topic %q", args[0]), try)
 		}
 		show(c, args)
 		return nil
@@ -78,12 +80,12 @@ func (e *Env) addManual(root *cobra.Command, wide int) {
 				sub.SetHelpFunc(root.HelpFunc())
 			}
 			c.SetHelpFunc(func(c *cobra.Command, _ []string) {
-				_ = e.paged(func() error { return e.write(page.Text(wide) + "\n" + howTo(c, wide)) })
+				_ = e.paged(func() error { return e.WriteText(page.Text(wide) + "\n" + howTo(c, wide)) })
 			})
 			continue
 		}
 		topic := &cobra.Command{Use: page.Topic, Short: page.Title}
-		topic.SetHelpFunc(func(*cobra.Command, []string) { _ = e.paged(func() error { return e.write(page.Text(wide)) }) })
+		topic.SetHelpFunc(func(*cobra.Command, []string) { _ = e.paged(func() error { return e.WriteText(page.Text(wide)) }) })
 		root.AddCommand(topic)
 	}
 }

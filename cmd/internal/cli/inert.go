@@ -12,13 +12,13 @@ import (
 // Everything that a command prints for people leaves through write or through messages. Both neutralise control and bidirectional
 // characters, so a command cannot forget a field.
 
-// write prints text on stdout. JSON, YAML and --field are for programs, and keep their values.
-func (e *Env) write(text string) error {
-	if e.structured() {
-		return e.writeExact(text)
+// WriteText prints text on stdout. JSON, YAML and --field are for programs, and keep their values.
+func (e *Env) WriteText(text string) error {
+	if e.Structured() {
+		return e.WriteExact(text)
 	}
-	if !e.look().colour {
-		return e.writeExact(quote.Inert(text))
+	if !e.Look().colour {
+		return e.WriteExact(quote.Inert(text))
 	}
 	var b strings.Builder
 	done := 0
@@ -26,15 +26,15 @@ func (e *Env) write(text string) error {
 		b.WriteString(quote.Inert(text[done:at[0]]) + text[at[0]:at[1]])
 		done = at[1]
 	}
-	return e.writeExact(b.String() + quote.Inert(text[done:]))
+	return e.WriteExact(b.String() + quote.Inert(text[done:]))
 }
 
 // ownColour matches the sequences with which tables mark a state.
 var ownColour = regexp.MustCompile(regexp.QuoteMeta(red) + "|" + regexp.QuoteMeta(yellow) + "|" + regexp.QuoteMeta(plainColour))
 
-// writeExact prints text that a program will read.
-func (e *Env) writeExact(text string) error {
-	if _, err := io.WriteString(e.deps.Stdout, text); err != nil {
+// WriteExact prints text that a program will read.
+func (e *Env) WriteExact(text string) error {
+	if _, err := io.WriteString(e.Deps.Stdout, text); err != nil {
 		return fmt.Errorf("writing to stdout: %w", err)
 	}
 	return nil

@@ -16,20 +16,20 @@ import (
 // A list that fails halfway is no valid JSON, so no program takes it for all.
 type Listing struct {
 	env   *Env
-	of    layout
+	of    Layout
 	csv   bool
-	table *table
+	table *Table
 	begun bool
 	kept  []any
 }
 
 // NewListing gives a command the flag --csv. Brief and wide are names of members; CSV has the wide ones.
 func NewListing(e *Env, c *cobra.Command, brief, wide string) *Listing {
-	l := &Listing{env: e, of: layout{columnsOf(strings.Fields(brief)...), columnsOf(strings.Fields(wide)...)}, kept: []any{}}
+	l := &Listing{env: e, of: Layout{ColumnsOf(strings.Fields(brief)...), ColumnsOf(strings.Fields(wide)...)}, kept: []any{}}
 	c.Flags().BoolVar(&l.csv, "csv", false, "print CSV for a spreadsheet, with the columns of -o wide")
 	c.PreRunE = func(*cobra.Command, []string) error {
-		if l.csv && e.structured() {
-			return badArgument("--csv goes with neither -o json, -o yaml nor --field", "")
+		if l.csv && e.Structured() {
+			return BadArgument("--csv goes with neither -o json, -o yaml nor --field", "")
 		}
 		return nil
 	}
@@ -37,63 +37,63 @@ func NewListing(e *Env, c *cobra.Command, brief, wide string) *Listing {
 }
 
 func (l *Listing) streamsJSON() bool {
-	return l.env.flags.output == formatJSON && l.env.flags.field == ""
+	return l.env.Flags.Output == formatJSON && l.env.Flags.Field == ""
 }
 
 // AddRows prints a page of values that have a JSON form.
 func AddRows[T any](l *Listing, page []T) error {
-	rows := make([]object, len(page))
+	rows := make([]Object, len(page))
 	for i, v := range page {
 		var err error
-		if rows[i], err = documentOf(v); err != nil {
+		if rows[i], err = DocumentOf(v); err != nil {
 			return err
 		}
 	}
 	return l.add(rows)
 }
 
-func (l *Listing) add(rows []object) error {
+func (l *Listing) add(rows []Object) error {
 	var b strings.Builder
 	switch {
 	case l.csv:
 		l.addCSV(&b, rows)
 	case l.streamsJSON():
 		for _, row := range rows {
-			text, err := encode(row)
+			text, err := Encode(row)
 			if err != nil {
 				return err
 			}
 			b.WriteString(map[bool]string{false: `{"items":[`, true: ","}[l.begun] + string(text))
 			l.begun = true
 		}
-	case l.env.structured():
+	case l.env.Structured():
 		for _, row := range rows {
 			l.kept = append(l.kept, row)
 		}
 	case len(rows) > 0:
 		if l.table == nil {
-			l.table = l.env.look().table(l.of)
+			l.table = l.env.Look().Table(l.of)
 		}
-		b.WriteString(l.table.add(rows))
+		b.WriteString(l.table.Add(rows))
 	}
-	return l.env.write(b.String())
+	return l.env.WriteText(b.String())
 }
 
-func (l *Listing) addCSV(b *strings.Builder, rows []object) {
+func (l *Listing) addCSV(b *strings.Builder, rows []Object) {
 	w := csv.NewWriter(b)
-	line := func(cell func(column) string) {
-		cells := make([]string, len(l.of.wide))
-		for i, c := range l.of.wide {
+	line := func(cell func(Column) string) {
+		cells := make([]string, len(l.of.Wide))
+		for i, c := range l.of.Wide {
 			cells[i] = cell(c)
 		}
 		_ = w.Write(cells) // a Builder does not fail
 	}
 	if !l.begun {
 		l.begun = true
-		line(func(c column) string { return strings.ReplaceAll(strings.ToLower(c.title), " ", "_") })
+		line(func(c Column) string { return strings.ReplaceAll(strings.ToLower(c.Title), " ", "_") })
 	}
 	for _, row := range rows {
-		line(func(c column) string { return csvCell(look{wide: true}.cell(c.value(row))) })
+		line(func(c Column) string { return csvCell(Look{Wide: true}.Cell(c.Value(row))) })
 	}
 	w.Flush()
 }
@@ -103,7 +103,7 @@ var formula = regexp.MustCompile(`(^|;)([\s\p{Z}"]*[=+\-@＝＋－＠])`)
 
 // csvCell is a text that no spreadsheet runs. Whoever may describe a key chooses these texts, and an auditor opens them.
 func csvCell(text string) string {
-	if text == empty {
+	if text == Empty {
 		return ""
 	}
 	return formula.ReplaceAllString(quote.Line(text), "$1'$2")
@@ -111,27 +111,27 @@ func csvCell(text string) string {
 
 // End finishes the list. In JSON and YAML the members of rest follow the items; notes go to stderr in every format.
 func (l *Listing) End(rest any, notes []string) error {
-	o, err := documentOf(rest)
+	o, err := DocumentOf(rest)
 	switch {
 	case err != nil:
 	case l.streamsJSON():
 		var text []byte
-		if text, err = encode(o); err == nil {
-			err = l.env.write(map[bool]string{false: `{"items":[`}[l.begun] + "]," + string(text[1:]) + "\n")
+		if text, err = Encode(o); err == nil {
+			err = l.env.WriteText(map[bool]string{false: `{"items":[`}[l.begun] + "]," + string(text[1:]) + "\n")
 		}
-	case l.env.structured():
-		err = l.env.Print(append(object{{"items", l.kept}}, o...))
+	case l.env.Structured():
+		err = l.env.Print(append(Object{{"items", l.kept}}, o...))
 	default:
 		err = l.add(nil) // CSV has its header also without rows
 	}
 	for _, note := range notes {
-		l.env.say("%s", oneLine(note))
+		l.env.Say("%s", OneLine(note))
 	}
 	return err
 }
 
 // KeyFilterFlags gives a command of another package the flags by which key list chooses keys.
-func KeyFilterFlags(e *Env, c *cobra.Command, q *vaultpb.ListKeysRequest) { listFilter(e, c, q) }
+func KeyFilterFlags(e *Env, c *cobra.Command, q *vaultpb.ListKeysRequest) { ListFilter(e, c, q) }
 
 // SpanFlag gives a command a flag for a duration such as 30d. *into keeps its value if the flag is not given.
 func SpanFlag(c *cobra.Command, into *time.Duration, name, usage string) {
@@ -145,12 +145,12 @@ func (s *spanValue) String() string {
 	if *s == 0 {
 		return "0"
 	}
-	return span(*s).short()
+	return Span(*s).Short()
 }
 
 // Set implements pflag.Value.
 func (s *spanValue) Set(text string) error {
-	d, err := parseSpan(text)
+	d, err := ParseSpan(text)
 	*s = spanValue(d)
 	return err
 }
@@ -162,10 +162,10 @@ func (*spanValue) Type() string { return "duration" }
 type Progress struct{ m *meter }
 
 // NewProgress counts things, such as "keys".
-func NewProgress(e *Env, things string) Progress { return Progress{newMeter(e, 0, 1, things)} }
+func NewProgress(e *Env, things string) Progress { return Progress{NewMeter(e, 0, 1, things)} }
 
 // Add counts some more.
-func (p Progress) Add(n int) { p.m.add(int64(n)) }
+func (p Progress) Add(n int) { p.m.Add(int64(n)) }
 
 // Erase takes the line away, before anything else is printed. The next Add may draw it again.
 func (p Progress) Erase() {

@@ -22,50 +22,50 @@ const (
 	formatTable = "table"
 	formatWide  = "wide"
 	formatJSON  = "json"
-	formatYAML  = "yaml"
+	FormatYAML  = "yaml"
 )
 
 // formats lists them as users are told.
-var formats = []string{formatTable, formatWide, formatJSON, formatYAML}
+var formats = []string{formatTable, formatWide, formatJSON, FormatYAML}
 
 // checkOutput refuses a format that does not exist before anything is done in the cluster.
 func (e *Env) checkOutput() error {
-	if c := e.flags.colour; !slices.Contains(colourings, c) {
-		return badArgument(fmt.Sprintf("--color %q is none of %s", c, strings.Join(colourings, ", ")), "")
+	if c := e.Flags.colour; !slices.Contains(colourings, c) {
+		return BadArgument(fmt.Sprintf("--color %q is none of %s", c, strings.Join(colourings, ", ")), "")
 	}
-	if f := e.flags.output; !slices.Contains(formats, f) {
-		return badArgument(fmt.Sprintf("unknown output format %q; there are: %s", f, strings.Join(formats, ", ")), "")
+	if f := e.Flags.Output; !slices.Contains(formats, f) {
+		return BadArgument(fmt.Sprintf("unknown output format %q; there are: %s", f, strings.Join(formats, ", ")), "")
 	}
 	return nil
 }
 
-// structured reports whether the user wants the object and not what is easiest to read.
-func (e *Env) structured() bool {
-	return e.flags.output == formatJSON || e.flags.output == formatYAML || e.flags.field != ""
+// Structured reports whether the user wants the object and not what is easiest to read.
+func (e *Env) Structured() bool {
+	return e.Flags.Output == formatJSON || e.Flags.Output == FormatYAML || e.Flags.Field != ""
 }
 
 // Print writes v to stdout in the chosen format: a protobuf message, or anything that has a JSON form.
 func (e *Env) Print(v any) error {
-	if p, ok := v.(interface{ ForPeople() any }); ok && !e.structured() {
+	if p, ok := v.(interface{ ForPeople() any }); ok && !e.Structured() {
 		v = p.ForPeople()
 	}
-	o, err := documentOf(v)
+	o, err := DocumentOf(v)
 	if err != nil {
 		return err
 	}
 	switch {
-	case e.flags.field != "":
-		return e.printField(o)
-	case e.structured():
-		return e.printTree(o)
+	case e.Flags.Field != "":
+		return e.PrintField(o)
+	case e.Structured():
+		return e.PrintTree(o)
 	}
-	l := e.look()
-	if !l.wide {
+	l := e.Look()
+	if !l.Wide {
 		if o = brief(v, o); len(o) == 0 {
-			e.say("done")
+			e.Say("done")
 		}
 	}
-	return e.write(l.describe(o, tables(v)))
+	return e.WriteText(l.describe(o, tables(v)))
 }
 
 // usual are members that say something to a person only where they have another value; "": never. -o wide shows them all.
@@ -76,7 +76,7 @@ var usual = map[string]string{
 }
 
 // brief is an answer without what is empty, as usual, or for programs.
-func brief(answer any, o object) object {
+func brief(answer any, o Object) Object {
 	hidden := map[string]bool{}
 	switch answer.(type) {
 	case *vaultpb.KeyReply:
@@ -92,53 +92,53 @@ func brief(answer any, o object) object {
 	}
 	o = slices.Clone(o)
 	for i, m := range o {
-		switch m.name {
+		switch m.Name {
 		case "barrier":
-			o[i] = member{"in_force", inForce(m.value)}
+			o[i] = member{"in_force", inForce(m.Value)}
 		case "budget":
-			o[i] = member{"usage_limit", usageLimit(m.value)}
+			o[i] = member{"usage_limit", usageLimit(m.Value)}
 		}
 	}
 	return slices.DeleteFunc(o, func(m member) bool {
-		value, listed := usual[m.name]
-		text := look{wide: true}.cell(m.value)
-		return hidden[m.name] || text == empty || listed && (value == "" || value == text)
+		value, listed := usual[m.Name]
+		text := Look{Wide: true}.Cell(m.Value)
+		return hidden[m.Name] || text == Empty || listed && (value == "" || value == text)
 	})
 }
 
 // inForce says which nodes a restriction still waits for; nil if it is in force everywhere.
 func inForce(v any) any {
-	if b, ok := v.(object); ok && b.get("state") != "done" {
-		var says phrase
-		graces, _ := rowsOf(b.get("may_decrypt"))
+	if b, ok := v.(Object); ok && b.Get("state") != "done" {
+		var says Phrase
+		graces, _ := RowsOf(b.Get("may_decrypt"))
 		for _, g := range graces {
-			until, _ := g.get("until").(time.Time) // "in 29h" would be too rough
-			says = append(says, "not yet:", g.get("node"), "may decrypt until", until.UTC().Format(time.RFC3339))
+			until, _ := g.Get("until").(time.Time) // "in 29h" would be too rough
+			says = append(says, "not yet:", g.Get("node"), "may decrypt until", until.UTC().Format(time.RFC3339))
 		}
 		if says != nil {
 			return says
 		}
-		return phrase{"not yet:", "waiting for nodes that do not answer"}
+		return Phrase{"not yet:", "waiting for nodes that do not answer"}
 	}
 	return nil
 }
 
 // usageLimit is the limit of a key with what is used of it, or of a class.
 func usageLimit(v any) any {
-	b, ok := v.(object)
+	b, ok := v.(Object)
 	if !ok {
 		return nil
 	}
-	limit, per, spent := b, b.get("period"), phrase(nil)
-	if l, ok := b.get("limit").(object); ok {
-		limit, per = l, l.get("per")
+	limit, per, spent := b, b.Get("period"), Phrase(nil)
+	if l, ok := b.Get("limit").(Object); ok {
+		limit, per = l, l.Get("per")
 	}
-	var text phrase
+	var text Phrase
 	for _, what := range []string{"operations", "bytes"} {
-		if n, _ := limit.get(what).(uint64); n > 0 {
+		if n, _ := limit.Get(what).(uint64); n > 0 {
 			text = append(text, n, what)
-			if used, ok := b.get("spent_" + what).(uint64); ok {
-				spent = append(spent, usedOf(used, b.get("reserved_"+what)))
+			if used, ok := b.Get("spent_" + what).(uint64); ok {
+				spent = append(spent, usedOf(used, b.Get("reserved_"+what)))
 			}
 		}
 	}
@@ -156,89 +156,68 @@ func usedOf(spent uint64, reserved any) string {
 	return fmt.Sprintf("(%d used)", spent)
 }
 
-// tables are the columns of the lists in an answer, by the name of the member that holds them. Other lists show what is filled.
-func tables(answer any) map[string]layout {
-	switch answer := answer.(type) {
-	case interface{ Columns() map[string][]string }:
-		all := map[string]layout{}
-		for member, names := range answer.Columns() {
-			all[member] = layout{columnsOf(names...), columnsOf(names...)}
-		}
-		return all
-	case *vaultpb.KeyReply:
-		return map[string]layout{"versions": versionTable}
-	case *vaultpb.IssuerReply:
-		return map[string]layout{"certificates": authorityTable, "templates": templateTable}
-	case *vaultpb.StatusReply:
-		return map[string]layout{"nodes": statusTable}
-	case *vaultpb.CheckClassReply:
-		return map[string]layout{"breaks": effectTable, "follows": effectTable}
-	}
-	return nil
-}
-
-// show prints what the cluster answered.
-func (e *Env) show(reply proto.Message, err error) error {
+// Show prints what the cluster answered.
+func (e *Env) Show(reply proto.Message, err error) error {
 	if err != nil {
 		return err
 	}
 	return e.Print(reply)
 }
 
-// showItems prints a whole list: as a table, or as the answer that it is a part of.
-func (e *Env) showItems(answer object, table layout) error {
-	if e.structured() {
+// ShowItems prints a whole list: as a table, or as the answer that it is a part of.
+func (e *Env) ShowItems(answer Object, table Layout) error {
+	if e.Structured() {
 		return e.Print(answer)
 	}
-	rows, _ := rowsOf(answer.get("items"))
-	return e.paged(func() error { return e.write(e.look().table(table).add(rows)) })
+	rows, _ := RowsOf(answer.Get("items"))
+	return e.paged(func() error { return e.WriteText(e.Look().Table(table).Add(rows)) })
 }
 
-// printTree writes an object or a part of one as YAML if that was asked for, else as JSON.
-func (e *Env) printTree(v any) error {
-	if e.flags.output == formatYAML {
-		text, err := encodeYAML(v)
+// PrintTree writes an object or a part of one as YAML if that was asked for, else as JSON.
+func (e *Env) PrintTree(v any) error {
+	if e.Flags.Output == FormatYAML {
+		text, err := EncodeYAML(v)
 		if err != nil {
 			return err
 		}
-		return e.write(string(text))
+		return e.WriteText(string(text))
 	}
-	text, err := encode(v)
+	text, err := Encode(v)
 	if err != nil {
 		return err
 	}
-	return e.write(string(text) + "\n")
+	return e.WriteText(string(text) + "\n")
 }
 
-// printField writes one field raw: texts unquoted, objects and lists as JSON or YAML, null as an empty line.
-func (e *Env) printField(o object) error {
-	value, err := lookUp(o, e.flags.field)
+// PrintField writes one field raw: texts unquoted, objects and lists as JSON or YAML, null as an empty line.
+func (e *Env) PrintField(o Object) error {
+	value, err := lookUp(o, e.Flags.Field)
 	if err != nil {
 		return err
 	}
 	switch value := plain(value).(type) {
 	case nil:
-		return e.write("\n")
+		return e.WriteText("\n")
 	case string:
-		return e.write(strings.TrimSuffix(value, "\n") + "\n")
+		return e.WriteText(strings.TrimSuffix(value, "\n") + "\n")
 	}
-	return e.printTree(value)
+	return e.PrintTree(value)
 }
 
 // lookUp follows a path: names and list positions from 0, with dots between. The whole rest of the path is tried as
 // a name first, so that a label whose name has dots can be reached.
 func lookUp(v any, path string) (any, error) {
 	switch v := v.(type) {
-	case object:
+	case Object:
 		for _, m := range v {
-			if m.name == path {
-				return m.value, nil
+			if m.Name == path {
+				return m.Value, nil
 			}
 		}
 		first, rest, deeper := strings.Cut(path, ".")
 		for _, m := range v {
-			if deeper && m.name == first {
-				return lookUp(m.value, rest)
+			if deeper && m.Name == first {
+				return lookUp(m.Value, rest)
 			}
 		}
 		return nil, noField(path, names(v))
@@ -259,25 +238,25 @@ func lookUp(v any, path string) (any, error) {
 	return nil, noField(path, "nothing below it")
 }
 
-func names(o object) string {
+func names(o Object) string {
 	all := make([]string, len(o))
 	for i, m := range o {
-		all[i] = m.name
+		all[i] = m.Name
 	}
 	return strings.Join(all, ", ")
 }
 
 func noField(path, there string) error {
-	return badArgument(fmt.Sprintf("the answer has no field %q; there are: %s", path, there), "-o json shows the whole answer")
+	return BadArgument(fmt.Sprintf("the answer has no field %q; there are: %s", path, there), "-o json shows the whole answer")
 }
 
-// maxPage is the largest page that the cluster gives.
-const maxPage = 1000
+// MaxPage is the largest page that the cluster gives.
+const MaxPage = 1000
 
-func objects(items []any) []object {
-	rows := make([]object, len(items))
+func objects(items []any) []Object {
+	rows := make([]Object, len(items))
 	for i, item := range items {
-		rows[i], _ = item.(object)
+		rows[i], _ = item.(Object)
 	}
 	return rows
 }
@@ -289,17 +268,17 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 	if what != "" {
 		text += what + ": "
 	}
-	for line := range strings.SplitSeq(Fit(e.deps.Stderr, text+oneLine(err.Error())), "\n") {
-		e.say("%s", line)
+	for line := range strings.SplitSeq(Fit(e.Deps.Stderr, text+OneLine(err.Error())), "\n") {
+		e.Say("%s", line)
 	}
-	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.flags.field == "" && e.structured() {
-		_ = e.Print(object{{"request", id}}) // it has been said
+	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.Flags.Field == "" && e.Structured() {
+		_ = e.Print(Object{{"request", id}}) // it has been said
 	}
 	if !e.started {
-		e.say("  usage: %s", call(cmd))
+		e.Say("  usage: %s", call(cmd))
 	}
 	if try := e.next(cmd, err); try != "" {
-		e.say("  try: %s", e.named(cmd, try))
+		e.Say("  try: %s", e.named(cmd, try))
 	}
 }
 
@@ -315,8 +294,8 @@ func (e *Env) named(cmd *cobra.Command, try string) string {
 	return strings.ReplaceAll(try, " NAME", " "+name)
 }
 
-// oneLine joins the lines of a text: one error is one line in a log, and may have reasons in it that others wrote.
-func oneLine(text string) string {
+// OneLine joins the lines of a text: one error is one line in a log, and may have reasons in it that others wrote.
+func OneLine(text string) string {
 	var parts []string
 	for line := range strings.Lines(text) {
 		if line = quote.Line(line); line != "" {
@@ -359,7 +338,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if identity := cmd.Flags().Lookup("identity"); kind.Of(err) == kind.Unauthenticated && identity != nil && identity.Changed && cmd.Name() != "deny" {
 		return "" // a custodian has no certificate to check
 	}
-	if kind.Of(err) == kind.Unauthenticated && (e.session || cmd.Name() == "login") {
+	if kind.Of(err) == kind.Unauthenticated && (e.Session || cmd.Name() == "login") {
 		return "conclave login"
 	}
 	if kind.Of(err) == kind.Unauthenticated && e.HasToken() {
@@ -386,4 +365,19 @@ var remedies = map[kind.Kind]string{
 	kind.Ceremony:        "conclave ceremony status",
 	kind.Uninitialised:   "conclave init",
 	kind.Deadline:        "conclave status",
+}
+
+// Verdict prints what a verification found, also where it found that the input is not valid: a script that reads the object must
+// see "valid": false and not nothing.
+func (e *Env) Verdict(reply *vaultpb.VerifyReply, err error) error {
+	if reply == nil {
+		return err
+	}
+	if reply.GetWarning() != "" && err == nil { // else the error says it
+		e.Say("warning: %s", reply.GetWarning())
+	}
+	if failed := e.Print(reply); failed != nil {
+		return failed
+	}
+	return err
 }

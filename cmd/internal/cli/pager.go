@@ -14,18 +14,18 @@ import (
 // paged has a pager show what run writes, so that its beginning does not leave the screen. Like git it takes $PAGER, or less, which ends at once if
 // all fits. Where nobody looks, or there is no pager, run writes as always.
 func (e *Env) paged(run func() error) error {
-	out, ok := e.deps.Stdout.(*os.File)
-	if !ok || e.flags.noPager || !term.IsTerminal(int(out.Fd())) {
+	out, ok := e.Deps.Stdout.(*os.File)
+	if !ok || e.Flags.noPager || !term.IsTerminal(int(out.Fd())) {
 		return run()
 	}
-	program := cmp.Or(strings.TrimSpace(e.deps.Getenv("PAGER")), "less")
+	program := cmp.Or(strings.TrimSpace(e.Deps.Getenv("PAGER")), "less")
 	if _, err := exec.LookPath(strings.Fields(program)[0]); err != nil {
 		return run()
 	}
-	e.look() // at the terminal, before a pipe takes its place
+	e.Look() // at the terminal, before a pipe takes its place
 	pager := exec.Command("sh", "-c", program)
 	pager.Stdout, pager.Stderr = out, os.Stderr
-	if e.deps.Getenv("LESS") == "" {
+	if e.Deps.Getenv("LESS") == "" {
 		pager.Env = append(os.Environ(), "LESS=FRX")
 	}
 	in, err := pager.StdinPipe()
@@ -35,13 +35,13 @@ func (e *Env) paged(run func() error) error {
 	if err := pager.Start(); err != nil {
 		return errors.Join(err, in.Close())
 	}
-	deps := e.deps
-	e.deps.Stdout = in
-	if f, ok := e.deps.Stderr.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		e.deps.Stderr = in
+	deps := e.Deps
+	e.Deps.Stdout = in
+	if f, ok := e.Deps.Stderr.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		e.Deps.Stderr = in
 	}
 	err = run()
-	e.deps = deps
+	e.Deps = deps
 	_ = in.Close()                     // the pager may have gone
 	_ = pager.Wait()                   // and its exit code says nothing of the command
 	if errors.Is(err, syscall.EPIPE) { // the person has seen enough

@@ -12,53 +12,53 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
-// paging are the flags of a list. Without any, the whole list is printed, in both formats: a script that forgot to page must
+// Paging are the flags of a list. Without any, the whole list is printed, in both formats: a script that forgot to page must
 // not take the first page for everything.
-type paging struct {
+type Paging struct {
 	size  int32
 	token string
 	limit int
-	none  string // what is said of a list with nothing in it
+	None  string // what is said of a list with nothing in it
 }
 
-func (p *paging) flags(cmd *cobra.Command) {
+func (p *Paging) Flags(cmd *cobra.Command) {
 	cmd.Flags().Int32Var(&p.size, "page-size", 0, "print one page of at most this many (1 to 1000)")
 	cmd.Flags().StringVar(&p.token, "page-token", "", "print the page that follows: next_page_token of the page before")
 	cmd.Flags().IntVar(&p.limit, "limit", 0, "print at most this many, over all pages")
 }
 
-func (p *paging) check() error {
-	if p.size < 0 || p.size > maxPage || p.limit < 0 {
-		return badArgument("--page-size must be 1 to 1000 and --limit positive", "")
+func (p *Paging) check() error {
+	if p.size < 0 || p.size > MaxPage || p.limit < 0 {
+		return BadArgument("--page-size must be 1 to 1000 and --limit positive", "")
 	}
 	return nil
 }
 
 // onePage reports whether the user pages by hand.
-func (p *paging) onePage() bool { return p.size > 0 || p.token != "" }
+func (p *Paging) onePage() bool { return p.size > 0 || p.token != "" }
 
 // next is the size of the next page after got items. It never asks for more than may be printed, so that the token that comes
 // with the last page continues exactly behind the last item.
-func (p *paging) next(got int) int32 {
+func (p *Paging) next(got int) int32 {
 	size := p.size
 	if size == 0 {
-		size = maxPage
+		size = MaxPage
 	}
 	if p.limit > 0 {
-		size = min(size, int32(min(p.limit-got, maxPage)))
+		size = min(size, int32(min(p.limit-got, MaxPage)))
 	}
 	return size
 }
 
-// printList prints a list as the flags say: a table page by page as they come, JSON as one object, with all items in the place of the last page's.
-func printList[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of layout) error {
+// PrintList prints a list as the flags say: a table page by page as they come, JSON as one object, with all items in the place of the last page's.
+func PrintList[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *Paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of Layout) error {
 	if err := p.check(); err != nil {
 		return err
 	}
 	return e.paged(func() error { return printPages(cmd, e, p, ask, query, of) })
 }
 
-func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of layout) error {
+func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *Paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of Layout) error {
 	list, got := newListing(e, of), 0
 	next := func(q Q, token string) {
 		fields := q.ProtoReflect().Descriptor().Fields()
@@ -66,13 +66,13 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 		q.ProtoReflect().Set(fields.ByName("page_token"), protoreflect.ValueOfString(token))
 	}
 	next(query, p.token)
-	var last object
+	var last Object
 	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
 		if err != nil {
 			return err
 		}
-		last = message(any(reply).(proto.Message).ProtoReflect())
-		page, _ := last.get("items").([]any)
+		last = Message(any(reply).(proto.Message).ProtoReflect())
+		page, _ := last.Get("items").([]any)
 		got += len(page)
 		if err := list.add(page); err != nil {
 			return err
@@ -81,28 +81,28 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 			break
 		}
 	}
-	if got == 0 && p.none != "" {
-		e.say("%s", p.none)
+	if got == 0 && p.None != "" {
+		e.Say("%s", p.None)
 	}
-	if last.get("archived") == nil { // only a list that begins at the log's floor speaks of it
-		last = last.without("archived")
+	if last.Get("archived") == nil { // only a list that begins at the log's floor speaks of it
+		last = last.Without("archived")
 	}
-	return list.end(last.without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
+	return list.end(last.Without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
 }
 
 // listing prints a list that comes in pages, in one format.
 type listing interface {
 	add(page []any) error
-	end(rest object) error // rest: the members that follow the items; at least next_page_token
+	end(rest Object) error // rest: the members that follow the items; at least next_page_token
 }
 
-func newListing(e *Env, of layout) listing {
+func newListing(e *Env, of Layout) listing {
 	switch {
-	case !e.structured():
-		return tableListing{e, e.look().table(of)}
-	case e.flags.field != "":
+	case !e.Structured():
+		return tableListing{e, e.Look().Table(of)}
+	case e.Flags.Field != "":
 		return &wholeListing{e, []any{}}
-	case e.flags.output == formatJSON:
+	case e.Flags.Output == formatJSON:
 		return &jsonListing{e: e}
 	}
 	return &yamlListing{e: e}
@@ -111,14 +111,14 @@ func newListing(e *Env, of layout) listing {
 // tableListing prints rows as they come.
 type tableListing struct {
 	e     *Env
-	table *table
+	table *Table
 }
 
-func (l tableListing) add(page []any) error { return l.e.write(l.table.add(objects(page))) }
+func (l tableListing) add(page []any) error { return l.e.WriteText(l.table.Add(objects(page))) }
 
-func (l tableListing) end(rest object) error {
-	if token := rest.get("next_page_token"); token != "" {
-		l.e.say("there is more: --page-token %s", token)
+func (l tableListing) end(rest Object) error {
+	if token := rest.Get("next_page_token"); token != "" {
+		l.e.Say("there is more: --page-token %s", token)
 	}
 	return nil
 }
@@ -134,9 +134,9 @@ func (l *wholeListing) add(page []any) error {
 	return nil
 }
 
-func (l *wholeListing) end(rest object) error { return l.e.Print(withItems(l.items, rest)) }
+func (l *wholeListing) end(rest Object) error { return l.e.Print(withItems(l.items, rest)) }
 
-func withItems(items []any, rest object) object { return append(object{{"items", items}}, rest...) }
+func withItems(items []any, rest Object) Object { return append(Object{{"items", items}}, rest...) }
 
 // jsonListing writes {"items":[…],…} page by page: millions of uses do not fit into memory. After an error the document stays open, so that no program
 // takes a part for the whole.
@@ -151,7 +151,7 @@ func (l *jsonListing) add(page []any) error {
 	if len(page) == 0 {
 		return nil
 	}
-	text, err := encode(withItems(page, nil))
+	text, err := Encode(withItems(page, nil))
 	if err != nil {
 		return err
 	}
@@ -160,18 +160,18 @@ func (l *jsonListing) add(page []any) error {
 		open = "," + strings.TrimPrefix(open, jsonItems)
 	}
 	l.begun = true
-	return l.e.write(open)
+	return l.e.WriteText(open)
 }
 
-func (l *jsonListing) end(rest object) error {
+func (l *jsonListing) end(rest Object) error {
 	if !l.begun {
 		return l.e.Print(withItems([]any{}, rest))
 	}
-	text, err := encode(withItems([]any{}, rest))
+	text, err := Encode(withItems([]any{}, rest))
 	if err != nil {
 		return err
 	}
-	return l.e.write(strings.TrimPrefix(string(text), jsonItems) + "\n")
+	return l.e.WriteText(strings.TrimPrefix(string(text), jsonItems) + "\n")
 }
 
 // yamlListing prints nothing before the end, because a part of a YAML list reads like a whole one. It keeps the items as text, which is smaller than their tree.
@@ -186,18 +186,18 @@ func (l *yamlListing) add(page []any) error {
 	if len(page) == 0 {
 		return nil
 	}
-	text, err := encodeYAML(withItems(page, nil))
+	text, err := EncodeYAML(withItems(page, nil))
 	l.items.WriteString(strings.TrimPrefix(string(text), yamlItems))
 	return err
 }
 
-func (l *yamlListing) end(rest object) error {
+func (l *yamlListing) end(rest Object) error {
 	if l.items.Len() == 0 {
 		return l.e.Print(withItems([]any{}, rest))
 	}
-	text, err := encodeYAML(rest)
+	text, err := EncodeYAML(rest)
 	if err != nil {
 		return err
 	}
-	return l.e.write(yamlItems + l.items.String() + string(text))
+	return l.e.WriteText(yamlItems + l.items.String() + string(text))
 }

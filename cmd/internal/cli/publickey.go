@@ -24,28 +24,28 @@ const maxPublicKeyFile = 64 << 10
 // publicKeyAdvice is what helps where a public key is not read.
 const publicKeyAdvice = "PEM \"PUBLIC KEY\" (openssl pkey -pubin -in FILE; of a private key: openssl pkey -in FILE -pubout)"
 
-// readPublicKey reads one public key in any form that tools write, and gives its DER SubjectPublicKeyInfo. Whether it is a key for this use is the node's to say.
+// ReadPublicKey reads one public key in any form that tools write, and gives its DER SubjectPublicKeyInfo. Whether it is a key for this use is the node's to say.
 // whose is for errors: "the peer's".
-func readPublicKey(e *Env, path, whose string) ([]byte, error) {
-	file, err := e.readInput(path, maxPublicKeyFile, "")
+func ReadPublicKey(e *Env, path, whose string) ([]byte, error) {
+	file, err := e.ReadInput(path, maxPublicKeyFile, "")
 	if err != nil {
 		return nil, err
 	}
-	spki, err := publicKeyOf(file)
+	spki, err := PublicKeyOf(file)
 	if err != nil {
-		return nil, badArgument(whose+" public key: "+err.Error(), publicKeyAdvice)
+		return nil, BadArgument(whose+" public key: "+err.Error(), publicKeyAdvice)
 	}
 	return spki, nil
 }
 
 var (
 	errSeveralKeys = errors.New("the file has more in it than one key")
-	sshKey         = regexp.MustCompile(`(ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
+	SshKey         = regexp.MustCompile(`(ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 	// keyLine is a line of authorized_keys that is neither empty nor a comment.
 	keyLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
 )
 
-func publicKeyOf(file []byte) ([]byte, error) {
+func PublicKeyOf(file []byte) ([]byte, error) {
 	blocks, err := textfile.PEM(file)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func publicKeyOf(file []byte) ([]byte, error) {
 	if all, _ := textfile.Certificates(file); len(all) == len(blocks) && textfile.OneWithChain(all) == nil {
 		blocks = blocks[:1]
 	}
-	if len(blocks) > 1 || sshKey.Match(textfile.Unmarked(file)) {
+	if len(blocks) > 1 || SshKey.Match(textfile.Unmarked(file)) {
 		return nil, errSeveralKeys
 	}
 	block := blocks[0]
@@ -109,20 +109,20 @@ func publicKeyOfSSH(key ssh.PublicKey) ([]byte, error) {
 	return nil, fmt.Errorf("OpenSSH keys of the kind %s are of no use here", key.Type())
 }
 
-// primeField is the DER of the identifier with which the parameters of a curve begin (SEC 1 §C.2).
-var primeField = []byte("\x06\x07\x2a\x86\x48\xce\x3d\x01\x01")
+// PrimeField is the DER of the identifier with which the parameters of a curve begin (SEC 1 §C.2).
+var PrimeField = []byte("\x06\x07\x2a\x86\x48\xce\x3d\x01\x01")
 
-const explicitCurve = "the key gives its curve by parameters instead of a name"
+const ExplicitCurve = "the key gives its curve by parameters instead of a name"
 
-// curve is one on which tools write keys in more than one way.
-type curve struct {
-	id     asn1.ObjectIdentifier
-	alg    hsm.Algorithm
-	size   int                       // of a scalar and of a coordinate, in bytes
-	expand func(point []byte) []byte // to both coordinates (SEC 1 §2.3.4); nil: there is no such point
+// Curve is one on which tools write keys in more than one way.
+type Curve struct {
+	Id     asn1.ObjectIdentifier
+	Alg    hsm.Algorithm
+	Size   int                       // of a scalar and of a coordinate, in bytes
+	Expand func(point []byte) []byte // to both coordinates (SEC 1 §2.3.4); nil: there is no such point
 }
 
-var curves = []curve{
+var Curves = []Curve{
 	{asn1.ObjectIdentifier{1, 2, 840, 10045, 3, 1, 7}, hsm.ECDSAP256, 32, onNIST(elliptic.P256())},
 	{asn1.ObjectIdentifier{1, 3, 132, 0, 34}, hsm.ECDSAP384, 48, onNIST(elliptic.P384())},
 	{asn1.ObjectIdentifier{1, 3, 132, 0, 35}, hsm.ECDSAP521, 66, onNIST(elliptic.P521())},
@@ -161,21 +161,23 @@ func subjectPublicKey(der []byte) ([]byte, error) {
 		!outer.ReadASN1(&point, casn1.BIT_STRING) {
 		return nil, errors.New("it is neither PEM, nor DER, nor a line of OpenSSH")
 	}
-	if id.Equal(idECPublicKey) && bytes.Contains(algorithm, primeField) {
-		return nil, errors.New(explicitCurve + "; convert it with: openssl ec -pubin -in FILE -param_enc named_curve")
+	if id.Equal(IdECPublicKey) && bytes.Contains(algorithm, PrimeField) {
+		return nil, errors.New(ExplicitCurve + "; convert it with: openssl ec -pubin -in FILE -param_enc named_curve")
 	}
 	if !algorithm.ReadASN1ObjectIdentifier(&curve) || len(point) < 2 || point[1] == 4 {
 		return der, nil
 	}
-	for _, c := range curves {
-		if !c.id.Equal(curve) {
+	for _, c := range Curves {
+		if !c.Id.Equal(curve) {
 			continue
 		}
-		both := c.expand(point[1:]) // the first byte counts unused bits
+		both := c.Expand(point[1:]) // the first byte counts unused bits
 		if both == nil {
-			return nil, fmt.Errorf("it is no point on the curve of %s", c.alg)
+			return nil, fmt.Errorf("it is no point on the curve of %s", c.Alg)
 		}
-		return hsm.MarshalPublicKey(c.alg, both)
+		return hsm.MarshalPublicKey(c.Alg, both)
 	}
 	return der, nil
 }
+
+var IdECPublicKey = asn1.ObjectIdentifier{1, 2, 840, 10045, 2, 1}

@@ -27,7 +27,7 @@ type Deps struct {
 	CompletionTime time.Duration
 	// Now is what the times in tables are told from. nil: time.Now.
 	Now func() time.Time
-	// Commands makes the commands of other packages, which stand beside those of this one. nil: none.
+	// Commands makes the top-level commands. nil: none.
 	Commands func(*Env) []*cobra.Command
 	// Custodian gives a command the flags for a custodian's identity, and returns what opens it; the key is nil if none was given. nil: no command has them.
 	Custodian func(*Env, *cobra.Command) (open func() (name string, key crypto.Signer, wipe func(), err error))
@@ -50,7 +50,7 @@ func Run(ctx context.Context, d Deps, args []string) int {
 	if err == nil {
 		return kind.ExitOK
 	}
-	if errors.Is(err, errAlerts) {
+	if errors.Is(err, ErrAlerts) {
 		return kind.ExitAlerts
 	}
 	if !env.started && kind.Of(err) != kind.InvalidArgument { // refused before any command ran: flags, arguments
@@ -64,7 +64,7 @@ func newRoot(d Deps) (*cobra.Command, *Env) {
 	if d.CompletionTime == 0 {
 		d.CompletionTime = completionTime
 	}
-	env := &Env{deps: d}
+	env := &Env{Deps: d}
 	root := &cobra.Command{
 		Use:   "conclave",
 		Short: "A distributed, replicated key vault cluster",
@@ -108,17 +108,6 @@ Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
 	root.SetOut(d.Stdout)
 	root.SetErr(env.Stderr())
 	env.globalFlags(root.PersistentFlags())
-	root.AddCommand(
-		keyCommand(env), classCommand(env), signCommand(env), verifyCommand(env), macCommand(env), verifyMacCommand(env),
-		encryptCommand(env), decryptCommand(env), rewrapCommand(env), dataKeyCommand(env), agreeCommand(env), encapsulateCommand(env),
-		decapsulateCommand(env), statusCommand(env), alertsCommand(env), sealCommand(env),
-		nodeCommand(env), pkiCommand(env), caCommand(env), tokenCommand(env), agentCommand(env), consoleCommand(env), p11Command(env), pgpCommand(env), logCommand(env), usageCommand(env), levelCommand(env), clockCommand(env), watchCommand(env), actionsCommand(env), versionCommand(env),
-	)
-	root.AddCommand(applyCommand(env), exportCommand(env), bulkCommand(env), kmsPluginCommand(env))
-	root.AddCommand(
-		loginCommand(env), logoutCommand(env), providerCommand(env), factorCommand(env), grantCommand(env, false), grantCommand(env, true), grantsCommand(env), rolesCommand(env), groupCommand(env),
-		reviewCommand(env), canICommand(env), whoCanCommand(env), whyCommand(env), approvalCommand(env), requestCommand(env), lockdownCommand(env), incidentCommand(env),
-	)
 	if d.Commands != nil {
 		root.AddCommand(d.Commands(env)...)
 	}
@@ -152,7 +141,7 @@ func (e *Env) frame(c *cobra.Command) {
 		}
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		e.started, e.args, e.credentials = true, args, e.credentialFiles(cmd)
+		e.started, e.args, e.Protected = true, args, e.credentialFiles(cmd)
 		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}
@@ -178,9 +167,9 @@ func checkEmpty(cmd *cobra.Command) (err error) {
 		switch {
 		case !empty || slices.Contains(mayBeEmpty, f.Name):
 		case f.Name == "token-file" || f.Name == "cert":
-			err = badArgument("--"+f.Name+" is empty, and you would act as whoever the environment names", "")
+			err = BadArgument("--"+f.Name+" is empty, and you would act as whoever the environment names", "")
 		default:
-			err = badArgument("--"+f.Name+" is empty; is a variable not set?", "")
+			err = BadArgument("--"+f.Name+" is empty; is a variable not set?", "")
 		}
 	})
 	return err
@@ -202,5 +191,8 @@ func needsSubcommand(c *cobra.Command, args []string) error {
 			}
 		}
 	}
-	return badArgument(fmt.Sprintf("%s; there are: %s", what, strings.Join(names, ", ")), try)
+	return BadArgument(fmt.Sprintf("%s; there are: %s", what, strings.Join(names, ", ")), try)
 }
+
+// ErrAlerts ends the program with kind.ExitAlerts. Nothing has failed, so it is not printed.
+var ErrAlerts = errors.New("alerts are raised")

@@ -32,8 +32,8 @@ var otherPrivate = regexp.MustCompile(`(?s)AGE-SECRET-KEY-1|"kty"\s*:.*"[dk]"\s*
 // credentialFiles lists the files with which a command authenticates. Their content alone does not show what they are for.
 func (e *Env) credentialFiles(cmd *cobra.Command) []string {
 	files := []string{
-		e.setting(e.flags.caCert, "CONCLAVE_CACERT"), e.setting(e.flags.cert, "CONCLAVE_CERT"),
-		e.setting(e.flags.key, "CONCLAVE_KEY"), e.setting(e.flags.tokenFile, "CONCLAVE_TOKEN_FILE"),
+		e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT"), e.Setting(e.Flags.Cert, "CONCLAVE_CERT"),
+		e.Setting(e.Flags.Key, "CONCLAVE_KEY"), e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE"),
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") || f.Name == "jwt-file" {
@@ -43,14 +43,14 @@ func (e *Env) credentialFiles(cmd *cobra.Command) []string {
 	return files
 }
 
-// mayReplace refuses an output file that holds a secret, or that is one of the command's own credentials.
-func (e *Env) mayReplace(path string) error {
+// MayReplace refuses an output file that holds a secret, or that is one of the command's own credentials.
+func (e *Env) MayReplace(path string) error {
 	if holdsSecret(path) {
-		return badArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten",
+		return BadArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten",
 			"another --out, or remove the file")
 	}
-	if slices.ContainsFunc(e.credentials, func(used string) bool { return oneFile(e, used, path) }) {
-		return badArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
+	if slices.ContainsFunc(e.Protected, func(used string) bool { return OneFile(e, used, path) }) {
+		return BadArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func holdsSecret(path string) bool {
 		return false
 	}
 	defer f.Close()
-	start, _ := io.ReadAll(io.LimitReader(f, maxPEM))
+	start, _ := io.ReadAll(io.LimitReader(f, MaxPEM))
 	text := textfile.Unmarked(start)
 	defer clear(start)
 	defer clear(text)
@@ -75,10 +75,10 @@ func holdsSecret(path string) bool {
 		slices.ContainsFunc(secretMarks, func(mark string) bool { return bytes.Contains(head, []byte(mark)) })
 }
 
-// notPrivate refuses a file that is about to be sent and has a private key in it.
-func notPrivate(path string, file []byte, instead string) error {
+// NotPrivate refuses a file that is about to be sent and has a private key in it.
+func NotPrivate(path string, file []byte, instead string) error {
 	if isPrivateKey(file) {
-		return badArgument(path+" holds a private key, which is not sent", instead)
+		return BadArgument(path+" holds a private key, which is not sent", instead)
 	}
 	return nil
 }
@@ -86,12 +86,12 @@ func notPrivate(path string, file []byte, instead string) error {
 func isPrivateKey(file []byte) bool {
 	text := bytes.ReplaceAll(file, []byte{0}, nil) // also in UTF-16
 	defer clear(text)
-	return privateDER(file) || privatePEM.Match(text)
+	return PrivateDER(file) || privatePEM.Match(text)
 }
 
-// privateDER reports whether a file begins like PKCS #8, PKCS #1, SEC 1 or PKCS #12: a sequence whose first member is a version up to 3.
+// PrivateDER reports whether a file begins like PKCS #8, PKCS #1, SEC 1 or PKCS #12: a sequence whose first member is a version up to 3.
 // No certificate, request or signature begins so.
-func privateDER(head []byte) bool {
+func PrivateDER(head []byte) bool {
 	if len(head) < 8 || head[0] != 0x30 || head[1] > 0x82 {
 		return false
 	}

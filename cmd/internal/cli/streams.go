@@ -11,51 +11,58 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 const (
-	// maxMessage is what the cluster accepts in one call: the HSM sees the whole message.
-	maxMessage = 1 << 20
-	// maxCiphertext adds room for what a ciphertext carries: key id, version, nonce, tag.
-	maxCiphertext = maxMessage + 4096
+	// MaxMessage is what the cluster accepts in one call: the HSM sees the whole message.
+	MaxMessage = 1 << 20
+	// MaxCiphertext adds room for what a ciphertext carries: key id, version, nonce, tag.
+	MaxCiphertext = MaxMessage + 4096
 	// standard input and output by the name that users know.
-	standardStream = "-"
+	StandardStream = "-"
 	// maxSignalDelay is how much later than the end of a pipe a signal may come through, on a busy machine.
 	maxSignalDelay = 250 * time.Millisecond
 )
 
-// readInput reads a file or stdin, at most limit bytes; instead says what to do with more.
-func (e *Env) readInput(path string, limit int, instead string) ([]byte, error) {
-	data, err := terminal.Await(e.ctx, func() ([]byte, error) {
-		in, began := e.deps.Stdin, time.Now()
-		if path != standardStream {
+// ReadInput reads a file or stdin, at most limit bytes; instead says what to do with more.
+func (e *Env) ReadInput(path string, limit int, instead string) ([]byte, error) {
+	data, err := terminal.Await(e.Ctx, func() ([]byte, error) {
+		in, began := e.Deps.Stdin, time.Now()
+		if path != StandardStream {
 			f, err := os.Open(path)
 			if err != nil {
-				return nil, badArgument(err.Error(), "")
+				return nil, BadArgument(err.Error(), "")
 			}
 			defer f.Close()
 			in = f
 		}
-		defer awaitInterrupt(e.ctx, began)
+		defer awaitInterrupt(e.Ctx, began)
 		return io.ReadAll(io.LimitReader(in, int64(limit)+1))
 	})
-	if err = cmp.Or(err, interrupted(e.ctx.Err())); err != nil {
+	if err = cmp.Or(err, Interrupted(e.Ctx.Err())); err != nil {
 		clear(data)
 		return nil, fmt.Errorf("reading the input: %w", err)
 	}
 	if len(data) > limit {
 		clear(data)
-		return nil, badArgument(fmt.Sprintf("the input is larger than the limit of %d bytes", limit), instead)
+		return nil, BadArgument(fmt.Sprintf("the input is larger than the limit of %d bytes", limit), instead)
 	}
 	return data, nil
 }
 
-// collectEarly keeps the heap close to the live data while a large file is parsed. By default it would grow to twice that.
-func collectEarly() (restore func()) {
+// CollectEarly keeps the heap close to the live data while a large file is parsed. By default it would grow to twice that.
+func CollectEarly() (restore func()) {
 	usual := debug.SetGCPercent(20)
 	return func() { debug.SetGCPercent(usual) }
 }
@@ -69,94 +76,229 @@ func awaitInterrupt(ctx context.Context, began time.Time) {
 	}
 }
 
-// writeOutput writes data to a file or stdout.
-func (e *Env) writeOutput(path string, data []byte) error {
-	return e.stream(path, func(w io.Writer) error {
+// WriteOutput writes data to a file or stdout.
+func (e *Env) WriteOutput(path string, data []byte) error {
+	return e.Stream(path, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
 }
 
-// stream writes to stdout, a device or a pipe, or to a file that is replaced in one step and that only its owner may read: half a
+// Stream writes to stdout, a device or a pipe, or to a file that is replaced in one step and that only its owner may read: half a
 // plaintext, or one that others can read, must never be there.
-func (e *Env) stream(path string, write func(io.Writer) error) error {
+func (e *Env) Stream(path string, write func(io.Writer) error) error {
 	write = textOnTerminals(write)
-	if path == standardStream {
-		return write(e.deps.Stdout)
+	if path == StandardStream {
+		return write(e.Deps.Stdout)
 	}
-	if err := e.mayReplace(path); err != nil {
+	if err := e.MayReplace(path); err != nil {
 		return err
 	}
-	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.Write(path, write) }))
+	return NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.Write(path, write) }))
 }
 
-// sameFile reports whether two paths lead to one file, which need not be there yet.
-func sameFile(a, b string) bool {
+// SameFile reports whether two paths lead to one file, which need not be there yet.
+func SameFile(a, b string) bool {
 	one, errOne := os.Stat(a)
 	two, errTwo := os.Stat(b)
 	if errOne == nil || errTwo == nil {
 		return errOne == errTwo && os.SameFile(one, two)
 	}
-	return a == b || filepath.Base(a) == filepath.Base(b) && sameFile(filepath.Dir(a), filepath.Dir(b))
+	return a == b || filepath.Base(a) == filepath.Base(b) && SameFile(filepath.Dir(a), filepath.Dir(b))
 }
 
-// oneFile reports whether a result goes to the file that is read. Each is a path or a standard stream, which the shell may have led to a file.
-func oneFile(e *Env, in, out string) bool {
+// OneFile reports whether a result goes to the file that is read. Each is a path or a standard stream, which the shell may have led to a file.
+func OneFile(e *Env, in, out string) bool {
 	stat := func(path string, stream any) (info fs.FileInfo) { // nil is the same as nothing
-		if path != standardStream && path != "" {
+		if path != StandardStream && path != "" {
 			info, _ = os.Stat(path)
 		} else if f, is := stream.(*os.File); is {
 			info, _ = f.Stat()
 		}
 		return info
 	}
-	read := stat(in, e.deps.Stdin)
-	return in != "" && read != nil && read.Mode().IsRegular() && os.SameFile(read, stat(out, e.deps.Stdout))
+	read := stat(in, e.Deps.Stdin)
+	return in != "" && read != nil && read.Mode().IsRegular() && os.SameFile(read, stat(out, e.Deps.Stdout))
 }
 
-// spareInput refuses an output that is the input, for results from which whoever has them cannot make the input again.
-func spareInput(e *Env, in, out, result, ending string) error {
+// SpareInput refuses an output that is the input, for results from which whoever has them cannot make the input again.
+func SpareInput(e *Env, in, out, result, ending string) error {
 	switch {
-	case !oneFile(e, in, out):
+	case !OneFile(e, in, out):
 		return nil
-	case out == "" || out == standardStream:
-		return badArgument("the "+result+" would be added to the file that it is made of", "--out FILE"+ending)
+	case out == "" || out == StandardStream:
+		return BadArgument("the "+result+" would be added to the file that it is made of", "--out FILE"+ending)
 	}
-	return badArgument("the "+result+" would replace the file that it is made of", "--out "+out+ending)
+	return BadArgument("the "+result+" would replace the file that it is made of", "--out "+out+ending)
 }
 
 // Create is stream for what must not take another file's place.
 func (e *Env) Create(path string, write func(io.Writer) error) error {
-	if path == standardStream {
-		return write(e.deps.Stdout)
+	if path == StandardStream {
+		return write(e.Deps.Stdout)
 	}
-	return notWritten(path, terminal.Write(e.ctx, path, func() error { return wholefile.CreateBy(path, write) }))
+	return NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.CreateBy(path, write) }))
 }
 
-// createFile writes a file that must not exist yet: a private key or token is never overwritten.
-func createFile(ctx context.Context, path string, data []byte, mode fs.FileMode) error {
-	return notWritten(path, terminal.Write(ctx, path, func() error { return wholefile.Create(path, data, mode) }))
+// CreateFile writes a file that must not exist yet: a private key or token is never overwritten.
+func CreateFile(ctx context.Context, path string, data []byte, mode fs.FileMode) error {
+	return NotWritten(path, terminal.Write(ctx, path, func() error { return wholefile.Create(path, data, mode) }))
 }
 
-// notWritten says what to do where a file cannot be.
-func notWritten(path string, err error) error {
+// NotWritten says what to do where a file cannot be.
+func NotWritten(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return badArgument(path+" exists already and is not overwritten", "another --out, or move the file away")
+		return BadArgument(path+" exists already and is not overwritten", "another --out, or move the file away")
 	case errors.Is(err, wholefile.ErrDirectory):
-		return badArgument(path+" is a directory, and a file is to be written", "--out "+filepath.Join(path, "FILE"))
+		return BadArgument(path+" is a directory, and a file is to be written", "--out "+filepath.Join(path, "FILE"))
 	}
 	return err
 }
 
-// decodeBase64 reads an argument in the form in which the program prints bytes.
-func decodeBase64(flag, text string) ([]byte, error) {
+// DecodeBase64 reads an argument in the form in which the program prints bytes.
+func DecodeBase64(flag, text string) ([]byte, error) {
 	data, err := base64.StdEncoding.Strict().DecodeString(text)
 	if err != nil {
-		return nil, badArgument(fmt.Sprintf("--%s is not standard padded base64: %v", flag, err), "")
+		return nil, BadArgument(fmt.Sprintf("--%s is not standard padded base64: %v", flag, err), "")
 	}
 	if len(data) == 0 {
-		return nil, badArgument(fmt.Sprintf("--%s is empty", flag), "")
+		return nil, BadArgument(fmt.Sprintf("--%s is empty", flag), "")
 	}
 	return data, nil
+}
+
+// MaxPEM bounds a request, a certificate or a chain that is read from a file.
+const MaxPEM = 128 << 10
+
+// Interrupted keeps Ctrl-C from looking like a cluster that does not answer.
+func Interrupted(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return terminal.ErrInterrupted
+	}
+	return err
+}
+
+// input is a file or stdin of any size. It shows how much was read, and a read that waits ends with the context.
+type input struct {
+	ctx      context.Context
+	src      io.Reader
+	opened   *os.File  // nil for stdin
+	regular  bool      // a read never waits for another program
+	began    time.Time // zero once the end was seen
+	Progress *meter
+}
+
+func OpenInput(ctx context.Context, e *Env, path string) (*input, error) {
+	in := &input{ctx: ctx, src: e.Deps.Stdin, began: time.Now()}
+	if path != StandardStream {
+		f, err := terminal.Await(ctx, func() (*os.File, error) { return os.Open(path) }) // a named pipe waits for its writer
+		if _, is := errors.AsType[*os.PathError](err); is {
+			err = BadArgument(err.Error(), "")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading the input: %w", err)
+		}
+		in.src, in.opened = f, f
+	}
+	var size int64
+	if f, ok := in.src.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			in.regular, size = true, info.Size()
+		}
+	}
+	in.Progress = NewMeter(e, size, 1<<20, "MiB")
+	if IsTerminal(in.src) { // somebody types there
+		in.Progress.End()
+	}
+	return in, nil
+}
+
+// Read implements io.Reader.
+func (in *input) Read(b []byte) (n int, err error) {
+	if in.regular {
+		n, err = in.src.Read(b)
+	} else {
+		n, err = terminal.Await(in.ctx, func() (int, error) { return in.src.Read(b) })
+	}
+	in.Progress.Add(int64(n))
+	if err == io.EOF {
+		in.Progress.End()
+		if !in.regular && !in.began.IsZero() {
+			awaitInterrupt(in.ctx, in.began)
+			in.began = time.Time{}
+		}
+		err = cmp.Or(in.ctx.Err(), err)
+	} else if err != nil {
+		err = fmt.Errorf("reading the input: %w", err)
+	}
+	return n, err
+}
+
+func (in *input) Close() {
+	in.Progress.End()
+	if in.opened != nil {
+		_ = in.opened.Close() // it was only read
+	}
+}
+
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+var errBinary = BadArgument("the output is binary, and would garble the terminal", "--out FILE, or a pipe")
+
+// textOnTerminals makes write fail where it would send anything but text to a terminal.
+func textOnTerminals(write func(io.Writer) error) func(io.Writer) error {
+	return func(w io.Writer) error {
+		if !IsTerminal(w) {
+			return write(w)
+		}
+		t := &TextWriter{To: w}
+		if err := write(t); err != nil || len(t.begun) == 0 {
+			return err
+		}
+		return errBinary
+	}
+}
+
+type TextWriter struct {
+	To    io.Writer
+	begun []byte // a character whose end comes with the next write
+}
+
+// Write implements io.Writer.
+func (t *TextWriter) Write(b []byte) (int, error) {
+	all, end := slices.Concat(t.begun, b), 0
+	defer clear(all)
+	for utf8.FullRune(all[end:]) {
+		r, size := utf8.DecodeRune(all[end:])
+		if r == utf8.RuneError && size == 1 || unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) {
+			return 0, errBinary
+		}
+		end += size
+	}
+	t.begun = slices.Clone(all[end:])
+	_, err := t.To.Write(all[:end])
+	return len(b), err
+}
+
+// OwnedAs is readableAs for owner and group.
+func OwnedAs(draft, present string) error {
+	was, err := os.Stat(present)
+	if err != nil {
+		return err
+	}
+	is, err := os.Stat(draft)
+	if err != nil {
+		return err
+	}
+	had, known := was.Sys().(*syscall.Stat_t)
+	if has, ok := is.Sys().(*syscall.Stat_t); known && ok && (has.Uid != had.Uid || has.Gid != had.Gid) {
+		if err := os.Chown(draft, int(had.Uid), int(had.Gid)); err != nil {
+			return fmt.Errorf("%s belongs to user %d and group %d, and a new one could not: run this as that user, or as root (%w)", present, had.Uid, had.Gid, err)
+		}
+	}
+	return nil
 }

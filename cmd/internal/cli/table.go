@@ -15,10 +15,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-// look is how a person is shown values. Programs get them from -o json, which knows nothing of it.
-type look struct {
-	wide   bool      // -o wide: every column and member, whole names, absolute times
-	now    time.Time // relative times count from it
+// Look is how a person is shown values. Programs get them from -o json, which knows nothing of it.
+type Look struct {
+	Wide   bool      // -o wide: every column and member, whole names, absolute times
+	Now    time.Time // relative times count from it
 	width  int       // columns of the terminal: longer rows are cut; 0: none is
 	colour bool
 }
@@ -32,19 +32,19 @@ const (
 
 var colourings = []string{colourAuto, colourAlways, colourNever}
 
-// look at what stdout is, once: a pager may take its place.
-func (e *Env) look() look {
+// Look at what stdout is, once: a pager may take its place.
+func (e *Env) Look() Look {
 	if e.looks != nil {
 		return *e.looks
 	}
-	l := look{wide: e.flags.output == formatWide, now: time.Now()}
-	if e.deps.Now != nil {
-		l.now = e.deps.Now()
+	l := Look{Wide: e.Flags.Output == formatWide, Now: time.Now()}
+	if e.Deps.Now != nil {
+		l.Now = e.Deps.Now()
 	}
-	l.colour = e.flags.colour == colourAlways
-	if f, ok := e.deps.Stdout.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		l.colour = l.colour || e.flags.colour == colourAuto && e.deps.Getenv("NO_COLOR") == "" && e.deps.Getenv("TERM") != "dumb"
-		if wide, _, err := term.GetSize(int(f.Fd())); err == nil && !l.wide {
+	l.colour = e.Flags.colour == colourAlways
+	if f, ok := e.Deps.Stdout.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		l.colour = l.colour || e.Flags.colour == colourAuto && e.Deps.Getenv("NO_COLOR") == "" && e.Deps.Getenv("TERM") != "dumb"
+		if wide, _, err := term.GetSize(int(f.Fd())); err == nil && !l.Wide {
 			l.width = wide
 		}
 	}
@@ -55,52 +55,52 @@ func (e *Env) look() look {
 // ownIdentity is who has an identity of a cluster: whoever reads a table knows which cluster he asked.
 var ownIdentity = regexp.MustCompile(`^spiffe://[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}/`)
 
-// cell is a value on one line.
-func (l look) cell(v any) string {
+// Cell is a value on one line.
+func (l Look) Cell(v any) string {
 	switch v := v.(type) {
 	case nil:
-		return empty
+		return Empty
 	case time.Time:
-		if !l.wide {
-			return relative(v.Sub(l.now))
+		if !l.Wide {
+			return relative(v.Sub(l.Now))
 		}
-	case since:
-		return strings.TrimSuffix(relative(time.Time(v).Sub(l.now)), " ago")
+	case Since:
+		return strings.TrimSuffix(relative(time.Time(v).Sub(l.Now)), " ago")
 	case latestTold:
 		at := time.Time(v)
-		if text := relative(at.Sub(l.now)); at.After(l.now.Add(-fsm.LastUseWithin)) && strings.HasSuffix(text, " ago") {
+		if text := relative(at.Sub(l.Now)); at.After(l.Now.Add(-fsm.LastUseWithin)) && strings.HasSuffix(text, " ago") {
 			return "in the last " + strings.TrimSuffix(text, " ago")
 		}
-		return l.cell(at)
+		return l.Cell(at)
 	case string:
 		if v == "" {
-			return empty
+			return Empty
 		}
-		if !l.wide {
+		if !l.Wide {
 			return ownIdentity.ReplaceAllString(v, "")
 		}
-	case span:
-		return v.short()
-	case phrase:
+	case Span:
+		return v.Short()
+	case Phrase:
 		parts := make([]string, len(v))
 		for i := range v {
-			parts[i] = l.cell(v[i])
+			parts[i] = l.Cell(v[i])
 		}
 		return strings.Join(parts, " ")
-	case object:
-		return joined(len(v), func(i int) string { return v[i].name + "=" + l.cell(v[i].value) })
+	case Object:
+		return Joined(len(v), func(i int) string { return v[i].Name + "=" + l.Cell(v[i].Value) })
 	case []any:
-		return joined(len(v), func(i int) string { return l.cell(v[i]) })
+		return Joined(len(v), func(i int) string { return l.Cell(v[i]) })
 	}
 	return fmt.Sprint(plain(v))
 }
 
-// empty is how an absent value looks; a blank cell would make columns unreadable for eyes and awk.
-const empty = "-"
+// Empty is how an absent value looks; a blank cell would make columns unreadable for eyes and awk.
+const Empty = "-"
 
-func joined(n int, part func(int) string) string {
+func Joined(n int, part func(int) string) string {
 	if n == 0 {
-		return empty
+		return Empty
 	}
 	parts := make([]string, n)
 	for i := range parts {
@@ -122,10 +122,10 @@ func relative(d time.Duration) string {
 		text = fmt.Sprintf("%dm", in(time.Minute))
 	case far < 36*time.Hour:
 		text = fmt.Sprintf("%dh", in(time.Hour))
-	case far < 2*365*day:
-		text = fmt.Sprintf("%dd", in(day))
+	case far < 2*365*Day:
+		text = fmt.Sprintf("%dd", in(Day))
 	default:
-		text = fmt.Sprintf("%dy", in(365*day))
+		text = fmt.Sprintf("%dy", in(365*Day))
 	}
 	if d > 0 {
 		return "in " + text
@@ -133,64 +133,64 @@ func relative(d time.Duration) string {
 	return text + " ago"
 }
 
-// column of a table: its title, and what of a row stands in it.
-type column struct {
-	title string
-	value func(object) any
+// Column of a table: its title, and what of a row stands in it.
+type Column struct {
+	Title string
+	Value func(Object) any
 }
 
-// at is the column of one member, titled with its name.
-func at(name string) column {
-	return as(strings.ReplaceAll(name, "_", " "), name)
+// At is the column of one member, titled with its name.
+func At(name string) Column {
+	return As(strings.ReplaceAll(name, "_", " "), name)
 }
 
-// as is the column of one member with a title of its own.
-func as(title, name string) column {
-	return column{strings.ToUpper(title), func(o object) any { return o.get(name) }}
+// As is the column of one member with a title of its own.
+func As(title, name string) Column {
+	return Column{strings.ToUpper(title), func(o Object) any { return o.Get(name) }}
 }
 
-// columnsOf makes columns of member names.
-func columnsOf(names ...string) []column {
-	columns := make([]column, len(names))
+// ColumnsOf makes columns of member names.
+func ColumnsOf(names ...string) []Column {
+	columns := make([]Column, len(names))
 	for i, n := range names {
-		columns[i] = at(n)
+		columns[i] = At(n)
 	}
 	return columns
 }
 
-// layout is the columns of a table: those that fit a terminal, where only the last may be of any length, and those of -o wide.
-type layout struct{ brief, wide []column }
+// Layout is the columns of a table: those that fit a terminal, where only the last may be of any length, and those of -o wide.
+type Layout struct{ Brief, Wide []Column }
 
-func (l look) columns(of layout) []column {
-	if l.wide {
-		return of.wide
+func (l Look) columns(of Layout) []Column {
+	if l.Wide {
+		return of.Wide
 	}
-	return of.brief
+	return of.Brief
 }
 
-// table lays out rows; its columns keep the widths they have grown to, so that it can be printed page by page.
-type table struct {
-	look
-	columns []column
-	widths  []int
+// Table lays out rows; its columns keep the widths they have grown to, so that it can be printed page by page.
+type Table struct {
+	Look
+	columns []Column
+	Widths  []int
 	headed  bool
 }
 
-func (l look) table(of layout) *table { return l.tableOf(l.columns(of)) }
+func (l Look) Table(of Layout) *Table { return l.TableOf(l.columns(of)) }
 
-func (l look) tableOf(columns []column) *table {
-	return &table{look: l, columns: columns, widths: make([]int, len(columns))}
+func (l Look) TableOf(columns []Column) *Table {
+	return &Table{Look: l, columns: columns, Widths: make([]int, len(columns))}
 }
 
-// add renders rows, with the header the first time.
-func (t *table) add(rows []object) string {
+// Add renders rows, with the header the first time.
+func (t *Table) Add(rows []Object) string {
 	var lines [][]string
 	if !t.headed {
 		t.headed = true
-		lines = append(lines, t.line(func(c column) string { return c.title }))
+		lines = append(lines, t.line(func(c Column) string { return c.Title }))
 	}
 	for _, row := range rows {
-		lines = append(lines, t.line(func(c column) string { return t.cell(c.value(row)) }))
+		lines = append(lines, t.line(func(c Column) string { return t.Cell(c.Value(row)) }))
 	}
 	var b strings.Builder
 	for _, line := range lines {
@@ -199,17 +199,17 @@ func (t *table) add(rows []object) string {
 	return b.String()
 }
 
-func (t *table) line(text func(column) string) []string {
+func (t *Table) line(text func(Column) string) []string {
 	line := make([]string, len(t.columns))
 	for i, c := range t.columns {
 		line[i] = quote.Line(text(c))
-		t.widths[i] = max(t.widths[i], utf8.RuneCountInString(line[i]))
+		t.Widths[i] = max(t.Widths[i], utf8.RuneCountInString(line[i]))
 	}
 	return line
 }
 
 // padded is a line of the table, cut where the terminal ends.
-func (t *table) padded(line []string) string {
+func (t *Table) padded(line []string) string {
 	var b strings.Builder
 	start, end := 0, 0
 	for i, text := range line {
@@ -223,8 +223,8 @@ func (t *table) padded(line []string) string {
 		if t.width > 0 && start+n > t.width {
 			text = string([]rune(text)[:t.width-start-1]) + "…"
 		}
-		b.WriteString(t.tinted(t.columns[i].title, text) + strings.Repeat(" ", t.widths[i]-n+2))
-		start, end = start+t.widths[i]+2, start+n
+		b.WriteString(t.tinted(t.columns[i].Title, text) + strings.Repeat(" ", t.Widths[i]-n+2))
+		start, end = start+t.Widths[i]+2, start+n
 	}
 	return strings.TrimRight(b.String(), " ") + "\n"
 }
@@ -238,7 +238,7 @@ var colours = map[string]string{
 	"ended": yellow,
 }
 
-func (l look) tinted(title, text string) string {
+func (l Look) tinted(title, text string) string {
 	if c := colours[text]; l.colour && c != "" && (title == "STATE" || title == "STANDING") {
 		return c + text + plainColour
 	}
@@ -246,48 +246,48 @@ func (l look) tinted(title, text string) string {
 }
 
 // describe renders an object for reading: a line for each plain member, then a table for each list of objects.
-func (l look) describe(o object, tables map[string]layout) string {
+func (l Look) describe(o Object, tables map[string]Layout) string {
 	var lines, below strings.Builder
 	width := 0
 	for _, m := range o {
-		if _, isTable := rowsOf(m.value); !isTable {
-			width = max(width, len(m.name))
+		if _, isTable := RowsOf(m.Value); !isTable {
+			width = max(width, len(m.Name))
 		}
 	}
 	for _, m := range o {
-		rows, isTable := rowsOf(m.value)
+		rows, isTable := RowsOf(m.Value)
 		if !isTable {
-			text := quote.Line(l.cell(m.value))
+			text := quote.Line(l.Cell(m.Value))
 			if f, ok := fsm.ParseFingerprint(text); ok { // people compare it
 				text = f.Spoken("\n" + strings.Repeat(" ", width+2))
 			}
-			fmt.Fprintf(&lines, "%-*s  %s\n", width, m.name, l.tinted(strings.ToUpper(m.name), text))
+			fmt.Fprintf(&lines, "%-*s  %s\n", width, m.Name, l.tinted(strings.ToUpper(m.Name), text))
 			continue
 		}
-		l, columns := l, l.columns(tables[m.name])
+		l, columns := l, l.columns(tables[m.Name])
 		if columns == nil {
 			l.width = 0 // it may have hashes that people compare
 			for _, m := range rows[0] {
-				columns = append(columns, at(m.name))
+				columns = append(columns, At(m.Name))
 			}
 			columns = l.filled(columns, rows)
-		} else if !l.wide {
+		} else if !l.Wide {
 			columns = l.filled(columns, rows)
 		}
-		below.WriteString("\n" + l.tableOf(columns).add(rows))
+		below.WriteString("\n" + l.TableOf(columns).Add(rows))
 	}
 	return lines.String() + below.String()
 }
 
-// rowsOf returns the objects of a list that is not empty and holds only objects.
-func rowsOf(v any) ([]object, bool) {
+// RowsOf returns the objects of a list that is not empty and holds only objects.
+func RowsOf(v any) ([]Object, bool) {
 	list, ok := v.([]any)
 	if !ok || len(list) == 0 {
 		return nil, false
 	}
-	rows := make([]object, len(list))
+	rows := make([]Object, len(list))
 	for i, item := range list {
-		if rows[i], ok = item.(object); !ok {
+		if rows[i], ok = item.(Object); !ok {
 			return nil, false
 		}
 	}
@@ -295,8 +295,40 @@ func rowsOf(v any) ([]object, bool) {
 }
 
 // filled are the columns in which some row has something.
-func (l look) filled(columns []column, rows []object) []column {
-	return slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return !slices.ContainsFunc(rows, func(row object) bool { return l.cell(c.value(row)) != empty })
+func (l Look) filled(columns []Column, rows []Object) []Column {
+	return slices.DeleteFunc(slices.Clone(columns), func(c Column) bool {
+		return !slices.ContainsFunc(rows, func(row Object) bool { return l.Cell(c.Value(row)) != Empty })
 	})
+}
+
+// Since is a time that is shown as an age.
+type Since time.Time
+
+// latestTold is the time of a use after which there may have been others that no node has told of yet.
+type latestTold time.Time
+
+// Phrase is words and values that read as one.
+type Phrase []any
+
+// Who is the name of an administrator, and the role and name of everybody else: a user may be called like an administrator.
+func Who(name string) func(Object) any {
+	return func(o Object) any {
+		return strings.TrimPrefix(ownIdentity.ReplaceAllString(TextOf(o.Get(name)), ""), string(fsm.RoleAdministrator)+"/")
+	}
+}
+
+// TextOf of a member that is one, or is not there.
+func TextOf(v any) string {
+	s, _ := v.(string)
+	return s
+}
+
+func FormatDate(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// roughly is a duration for people: days, or less than two of them exactly.
+func roughly(d time.Duration) string {
+	if d >= 2*Day {
+		return fmt.Sprintf("%d days", d/Day)
+	}
+	return d.Round(time.Second).String()
 }

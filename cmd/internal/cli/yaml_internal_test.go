@@ -20,7 +20,7 @@ var hostile = []string{
 
 func stays(t *testing.T, text string) {
 	t.Helper()
-	out, err := encodeYAML(object{{"before", 1}, {text, []any{text, object{{"in", text}}}}, {"after", text}})
+	out, err := EncodeYAML(Object{{"before", 1}, {text, []any{text, Object{{"in", text}}}}, {"after", text}})
 	if err != nil {
 		t.Fatalf("%q: %v", text, err)
 	}
@@ -61,12 +61,12 @@ func TestPlainWordsOfEveryYAML(t *testing.T) {
 		"active": "active", "ecdsa-p256": "ecdsa-p256", "payments/eu": "payments/eu", "on": `"on"`, "Y": `"Y"`, "NO": `"NO"`, "1:30": `"1:30"`,
 		"0x10": `"0x10"`, "2026-01-31": `"2026-01-31"`, "a b": `"a b"`, "": `""`,
 	} {
-		if out, err := encodeYAML(text); err != nil || string(out) != want+"\n" {
+		if out, err := EncodeYAML(text); err != nil || string(out) != want+"\n" {
 			t.Errorf("%q is written as %s (%v), want %s", text, out, err, want)
 		}
 	}
 	pem := "-----BEGIN X-----\nMCow\n-----END X-----\n"
-	if out, err := encodeYAML(object{{"pem", pem}}); err != nil || string(out) != "pem: |\n  -----BEGIN X-----\n  MCow\n  -----END X-----\n" {
+	if out, err := EncodeYAML(Object{{"pem", pem}}); err != nil || string(out) != "pem: |\n  -----BEGIN X-----\n  MCow\n  -----END X-----\n" {
 		t.Errorf("PEM is written as\n%s%v", out, err)
 	}
 }
@@ -75,14 +75,14 @@ func TestNumbersKeepTheirDigits(t *testing.T) {
 	for v, want := range map[any]string{
 		uint64(math.MaxUint64): "18446744073709551615\n", int64(math.MinInt64): "-9223372036854775808\n", true: "true\n", nil: "null\n", 1.5: "1.5\n",
 	} {
-		if out, err := encodeYAML(v); err != nil || string(out) != want {
+		if out, err := EncodeYAML(v); err != nil || string(out) != want {
 			t.Errorf("%v is written as %s (%v)", v, out, err)
 		}
 	}
-	if out, err := encodeYAML(struct{}{}); err == nil {
+	if out, err := EncodeYAML(struct{}{}); err == nil {
 		t.Errorf("what is no part of a document was written as %s", out)
 	}
-	if out, err := encodeYAML(object{{"a", []any{}}, {"b", object{}}}); err != nil || string(out) != "a: []\nb: {}\n" {
+	if out, err := EncodeYAML(Object{{"a", []any{}}, {"b", Object{}}}); err != nil || string(out) != "a: []\nb: {}\n" {
 		t.Errorf("what is empty is written as %s (%v)", out, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -133,7 +134,7 @@ func (p *planner) manifest(ctx context.Context, env *cli.Env) error {
 	for _, note := range p.notes(fmt.Sprintf("nothing was changed; successors: %d", len(successors))) {
 		fmt.Fprintln(env.Stderr(), quote.Line(note))
 	}
-	return cli.PrintManifest(env, successors)
+	return keys.PrintManifest(env, successors)
 }
 
 // each goes through the keys that are not quantum-safe, a page at a time.

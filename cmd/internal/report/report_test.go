@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands"
 	"github.com/conclave-vault/conclave/cmd/internal/report"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -65,7 +66,7 @@ func (w *world) try(who, command string) (stdout, stderr string, code int) {
 	var out, errs bytes.Buffer
 	code = cli.Run(w.Context(), cli.Deps{
 		Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Getenv: func(name string) string { return env[name] },
-		Commands: func(e *cli.Env) []*cobra.Command { return []*cobra.Command{report.Command(e)} },
+		Commands: commands.With(func(e *cli.Env) []*cobra.Command { return []*cobra.Command{report.Command(e)} }),
 	}, args)
 	return out.String(), errs.String(), code
 }

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+var (
+	authorityTable = Layout{ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages"), ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256")}
+	templateTable  = Layout{ColumnsOf("name", "names", "usages", "max_life"), ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies")}
+	IssuerTable    = Layout{[]Column{At("name"), At("issues"), {"ENDS", EndOf("not_after")}, At("url")}, ColumnsOf("name", "issues", "version", "not_after", "url")}
+)
+
+var effectTable = Layout{ColumnsOf("key", "version", "control", "why"), ColumnsOf("key", "version", "control", "why")}
+
+// digestShown is how much of a state digest a table shows: enough to see that two differ.
+const digestShown = 12
+
+var statusTable = Layout{
+	[]Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied")},
+	append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
+		Column{"DIGEST", func(o Object) any { digest := TextOf(o.Get("digest")); return digest[:min(len(digest), digestShown)] }},
+		As("at", "digest_index"), At("hsm"), At("hsm_library"), At("error")),
+}
+
+// KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.
+func KeyState(o Object) any {
+	state, _ := o.Get("state").(string)
+	if o.Get("held") == true {
+		state = "held"
+	}
+	if TextOf(o.Get("lockdown")) != "" {
+		state = "locked down"
+	}
+	versions, _ := o.Get("versions").([]any)
+	all := []string{state}
+	for _, concern := range []struct {
+		words  string
+		states []string
+	}{{"compromised", []string{"compromised"}}, {"to destroy", []string{"destroy-scheduled", "destroying"}}} {
+		var those []any
+		for _, v := range objects(versions) {
+			if is, _ := v.Get("state").(string); slices.Contains(concern.states, is) {
+				those = append(those, v.Get("version"))
+			}
+		}
+		if those != nil && !slices.Contains(concern.states, state) {
+			all = append(all, Look{}.Cell(those)+" "+concern.words)
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+var versionTable = Layout{
+	[]Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"), {"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason")},
+	append([]Column{At("version"), {"STATE", stateOf}}, append(ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
+		Column{"PLANNED", planned})...),
+}
+
+// lastUsed is as exact as the cluster knows it.
+func lastUsed(o Object) any {
+	if at, ok := o.Get("last_used_at").(time.Time); ok {
+		return latestTold(at)
+	}
+	return nil
+}
+
+// foreignOrigin is that of a version which was not made here, and may be known elsewhere.
+func foreignOrigin(o Object) any {
+	if o.Get("origin") == "generated" {
+		return nil
+	}
+	return o.Get("origin")
+}
+
+// NextDate is what happens to a version by itself, and when.
+func NextDate(o Object) any {
+	for _, date := range [][2]string{{"destroyed", "destroy_at"}, {"active", "activate_at"}, {"deactivated", "originator_period_ends_at"}} {
+		if v := o.Get(date[1]); v != nil {
+			return Phrase{date[0], v}
+		}
+	}
+	return nil
+}
+
+// stateOf is a version's state, and which nodes never confirmed that they erased it.
+func stateOf(o Object) any {
+	if d, ok := o.Get("destruction").(Object); ok {
+		if except, ok := d.Get("except").([]any); ok && len(except) > 0 {
+			return Phrase{o.Get("state"), "except on", except}
+		}
+	}
+	return o.Get("state")
+}
+
+// planned are the dates ahead of a version.
+func planned(o Object) any {
+	var dates Object
+	for _, date := range [][2]string{{"activate_at", "activate_at"}, {"originator_period_ends_at", "deactivate_at"}} { // its own date or its class's
+		if v := o.Get(date[0]); v != nil {
+			dates = append(dates, member{date[1], v})
+		}
+	}
+	return dates
+}
+
+// tables are the columns of the lists in an answer, by the name of the member that holds them. Other lists show what is filled.
+func tables(answer any) map[string]Layout {
+	switch answer := answer.(type) {
+	case interface{ Columns() map[string][]string }:
+		all := map[string]Layout{}
+		for member, names := range answer.Columns() {
+			all[member] = Layout{ColumnsOf(names...), ColumnsOf(names...)}
+		}
+		return all
+	case *vaultpb.KeyReply:
+		return map[string]Layout{"versions": versionTable}
+	case *vaultpb.IssuerReply:
+		return map[string]Layout{"certificates": authorityTable, "templates": templateTable}
+	case *vaultpb.StatusReply:
+		return map[string]Layout{"nodes": statusTable}
+	case *vaultpb.CheckClassReply:
+		return map[string]Layout{"breaks": effectTable, "follows": effectTable}
+	}
+	return nil
+}
+
+// EndOf a certificate or a token is its revocation, or else the date in a field.
+func EndOf(field string) func(Object) any {
+	return func(o Object) any {
+		if o.Get("revoked") == true {
+			return "revoked"
+		}
+		return o.Get(field)
+	}
+}

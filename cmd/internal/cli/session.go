@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/vault/pki"
+)
+
+// SessionFile is where login keeps the session with the cluster of a CA certificate; empty if there is no home.
+func SessionFile(e *Env, ca []byte) string { return StateFile(e, ca, "session") }
+
+func StateFile(e *Env, ca []byte, what string) string {
+	dir := e.Getenv("XDG_STATE_HOME")
+	if home := e.Getenv("HOME"); dir == "" && home != "" {
+		dir = filepath.Join(home, ".local", "state")
+	}
+	trusted, err := pki.ParseTrusted(ca)
+	if err != nil || dir == "" {
+		return ""
+	}
+	cluster, err := trusted.Cluster()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(dir, "conclave", what+"-"+url.PathEscape(cluster))
+}
+
+// Exports are the lines by which a shell uses a certificate. The files are named so that the lines work in every folder.
+func Exports(addresses, ca, certificate, key string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "export CONCLAVE_ADDR='%s'\n", addresses)
+	for _, f := range [][2]string{{"CACERT", ca}, {"CERT", certificate}, {"KEY", key}} {
+		path := f[1]
+		if whole, err := filepath.Abs(path); err == nil {
+			path = whole
+		}
+		fmt.Fprintf(&b, "export CONCLAVE_%s='%s'\n", f[0], strings.ReplaceAll(path, "'", `'\''`))
+	}
+	return b.String()
+}
+
+// warnBefore is how long before its end a certificate is warned of; one that lives for less than three times as long, in its last third.
+const warnBefore = advice.WarnBefore
+
+// warnOfEnd says that the caller's certificate ends soon, or has ended, or that of the authority by which he knows the nodes.
+func (e *Env) warnOfEnd(pair tls.Certificate, ca []byte) {
+	if trusted, err := pki.ParseTrusted(ca); err == nil {
+		last := slices.MaxFunc(trusted, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if w := AuthorityWarning(last.NotAfter, time.Now()); w != "" {
+			e.Say("warning: %s", w)
+		}
+	}
+	leaf, err := LeafOf(pair)
+	if err != nil {
+		return // it has none, or the node says what is wrong with it
+	}
+	left := time.Until(leaf.NotAfter)
+	switch {
+	case left <= 0:
+		e.Say("warning: your certificate ended on %s; an administrator issues another (conclave pki issue), or, if there is none left, the custodians appoint one (conclave ceremony appoint)", FormatDate(leaf.NotAfter))
+	case left < min(warnBefore, leaf.NotAfter.Sub(leaf.NotBefore)/3):
+		e.Say("warning: your certificate ends on %s, in %s; renew it with: conclave pki renew", FormatDate(leaf.NotAfter), roughly(left))
+	}
+}
+
+// AuthorityWarning: who knows the nodes by a certificate that has ended gets the present one from no node by a call.
+func AuthorityWarning(end, now time.Time) string {
+	switch left := end.Sub(now); {
+	case left <= 0:
+		return fmt.Sprintf("the CA certificate by which you know the nodes ended on %s; copy the present one from any node's machine: DATA_DIR/ca.crt", FormatDate(end))
+	case left < warnBefore:
+		return fmt.Sprintf("the CA certificate by which you know the nodes ends on %s; get the present one with: conclave pki authority --out FILE", FormatDate(end))
+	}
+	return ""
+}
+
+func LeafOf(pair tls.Certificate) (*x509.Certificate, error) {
+	if len(pair.Certificate) == 0 {
+		return nil, errors.New("no certificate")
+	}
+	return x509.ParseCertificate(pair.Certificate[0])
+}

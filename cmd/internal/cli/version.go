@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"fmt"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+)
+
+func Build() Object {
+	o := Object{
+		{"version", "unknown"}, {"commit", ""}, {"modified", false}, {"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
+		{"formats", fmt.Sprintf("up to feature level %d; opens or migrates the data of earlier releases", fsm.FeatureLevel)},
+		{"fips_module", hsm.GoModule()},
+	}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return o
+	}
+	o[0].Value = info.Main.Version
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			o[1].Value = s.Value
+		case "vcs.modified":
+			o[2].Value = s.Value == "true"
+		case "CGO_ENABLED":
+			o[5].Value = s.Value == "1"
+		}
+	}
+	return o
+}
+
+// Version names the program: its module version, or "(devel)".
+func Version() string {
+	v, _ := Build()[0].Value.(string)
+	return v
+}

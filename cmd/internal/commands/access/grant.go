@@ -1,0 +1,439 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+const grantWords = `WHO      bob (a user), administrator/ada, auditor/eve, @GROUP, AUTHORITY/NAME or @AUTHORITY/GROUP
+  ACTIONS  with commas between: actions (sign, key.rotate; see conclave actions) and roles (see conclave roles)
+  PATH     a key and all below it (payments), class:NAME, or '*' for everything`
+
+func grantCommand(e *cli.Env, deny bool) *cobra.Command {
+	g, req := &vaultpb.Grant{Deny: deny}, &vaultpb.ChangeGrantsRequest{}
+	var pairs []string
+	var try impact.Trial
+	c := &cobra.Command{
+		Use: "grant WHO ACTIONS PATH", Short: "Allow somebody actions on some keys", Args: cobra.ExactArgs(3), ValidArgsFunction: e.Completing(inTurn(cli.UserNames, actionNames, cli.KeyNames)),
+		Long: "Allow somebody actions on some keys. With conditions, the grant counts only where all of them hold.\n\n  " + grantWords + "\n\n  conclave grant @checkout sign,verify payments --from 10.1.0.0/16",
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+			if g.Context, err = cli.SplitPairs("context", pairs); err != nil {
+				return err
+			}
+			if err := listflag.NotEmpty(cmd.Flags(), "from"); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			if g.Actions, err = listflag.Split(args[1]); err != nil {
+				return cli.BadArgument("ACTIONS: "+err.Error(), "")
+			}
+			g.Who, g.Path, req.Add = args[0], args[2], []*vaultpb.Grant{g}
+			warnOfContext(e, g)
+			return changeGrants(cmd.Context(), e, c, req, try)
+		}),
+	}
+	factor := "only after a second factor"
+	if deny {
+		c.Use, c.Short, factor = "deny WHO ACTIONS PATH", "Forbid somebody actions on some keys, whatever allows them", "only while he has shown no second factor"
+		c.Long = "Forbid somebody actions on some keys, whatever allows them. It is in force on every node when the command returns. With conditions, it counts only where all of them hold.\n\n  " + grantWords
+	}
+	s := c.Flags()
+	s.BoolVar(&g.Factor, "factor", false, factor)
+	listflag.Var(s, &g.From, "from", "only from this `network`, such as 10.1.0.0/16; repeatable")
+	s.StringVar(&g.Hours, "hours", "", "only then, such as 'mon-fri 08:00-18:00 Europe/Berlin'")
+	s.StringArrayVar(&pairs, "context", nil, "only with this `name=value` in the context of a cipher; repeatable")
+	s.StringVar(&g.Owner, "owner", "", "whom to ask about it; without it you")
+	s.Var(cli.Period{Into: &g.ReviewAfter}, "review-after", "when it is due for review, such as 90d; without it 1y")
+	cli.WhyFlag(c, &req.Reason, false)
+	try.Flags(c)
+	return c
+}
+
+// warnOfContext says where a context counts for less than it seems to.
+func warnOfContext(e *cli.Env, g *vaultpb.Grant) {
+	for _, pair := range g.GetContext() {
+		if pair.GetValue() == "" || strings.ContainsAny(pair.GetName()+pair.GetValue(), `*,=!"' `) { // it looks like a pattern or a list
+			e.Say("warning: a context is compared letter by letter: this counts only where %q is %q", pair.GetName(), pair.GetValue())
+		}
+	}
+	for _, name := range g.GetActions() {
+		if len(g.GetContext()) > 0 && slices.Contains(fsm.Roles(), fsm.Role(name)) {
+			e.Say("warning: of the role %s this counts only for encrypt, decrypt, rewrap and datakey, and with the context %s=NAME for issue; no other action has a context", name, fsm.TemplateContext)
+		}
+	}
+}
+
+// inTurn completes each argument by its own completer.
+func inTurn(each ...cli.Completer) cli.Completer {
+	return func(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
+		if len(args) >= len(each) {
+			return nil, nil
+		}
+		return each[len(args)](ctx, c, cmd, nil, typed)
+	}
+}
+
+// actionNames offers what a grant can name, after the last comma.
+func actionNames(_ context.Context, _ *client.Client, _ *cobra.Command, _ []string, typed string) (names []string, _ error) {
+	before := typed[:strings.LastIndexByte(typed, ',')+1]
+	for d := range fsm.Deeds() {
+		if d.Grantable() && d.Action.Granted() == d.Action {
+			names = append(names, cli.Described(before+strings.TrimPrefix(string(d.Action), "key."), d.Does))
+		}
+	}
+	return names, nil
+}
+
+func changeGrants(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.ChangeGrantsRequest, try impact.Trial) error {
+	if try.Dry {
+		return try.Show(ctx, e, c, &vaultpb.ReplayUsesRequest{Change: &vaultpb.ReplayUsesRequest_Grants{Grants: req}})
+	}
+	req.RequestId = e.Flags.RequestID
+	reply, err := c.ChangeGrants(ctx, req)
+	if err != nil {
+		for _, g := range req.GetAdd() {
+			impact.Reach{Env: e, Client: c}.NearPeople(ctx, err, g.GetWho())
+		}
+		return err
+	}
+	if len(req.GetRemove()) > 0 || slices.ContainsFunc(req.GetAdd(), (*vaultpb.Grant).GetDeny) {
+		e.Say("in force on every node")
+	}
+	for _, g := range reply.GetItems() {
+		if g.GetOrphaned() != "" {
+			e.Say("warning: %s", g.GetOrphaned())
+		}
+		if g.GetDeny() {
+			impact.Reach{Env: e, Client: c}.Deny(ctx, g)
+		}
+	}
+	if len(reply.GetItems()) == 0 && !e.Structured() {
+		return nil
+	}
+	return e.ShowItems(cli.Message(reply.ProtoReflect()), grantTable)
+}
+
+var (
+	ruleColumns = []cli.Column{cli.At("id"), cli.At("who"), {Title: "MAY", Value: may}, cli.At("path")}
+	grantTable  = cli.Layout{
+		Brief: append(slices.Clone(ruleColumns), cli.Column{Title: "ONLY", Value: conditions}),
+		Wide:  append(append(slices.Clone(ruleColumns), cli.Column{Title: "ONLY", Value: conditions}), cli.ColumnsOf("owner", "made_by", "made_at", "review_by", "reviewed_by", "orphaned", "reason")...),
+	}
+)
+
+func may(o cli.Object) any {
+	actions := strings.ReplaceAll(cli.Look{}.Cell(o.Get("actions")), "key.", "")
+	if o.Get("deny") == true {
+		return "NOT " + actions
+	}
+	return actions
+}
+
+func conditions(o cli.Object) any {
+	var all []string
+	if o.Get("factor") == true {
+		all = append(all, map[bool]string{false: "with a second factor", true: "without a second factor"}[o.Get("deny") == true])
+	}
+	for _, name := range []string{"from", "hours"} {
+		if value := (cli.Look{}).Cell(o.Get(name)); value != cli.Empty {
+			all = append(all, name+" "+value)
+		}
+	}
+	pairs, _ := o.Get("context").(cli.Object)
+	for _, pair := range pairs { // one by one, because a value may have commas
+		all = append(all, "context "+(cli.Look{}).Cell(cli.Object{pair}))
+	}
+	return strings.Join(all, "; ")
+}
+
+func grantsCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "grants", Short: "List, remove and roll back what grant and deny have made"}
+	c.AddCommand(grantsList(e), grantsRemove(e), grantsHistory(e), grantsRollback(e))
+	return c
+}
+
+func grantFilter(e *cli.Env, c *cobra.Command) *vaultpb.ListGrantsRequest {
+	q := &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage}
+	c.Flags().StringVar(&q.Who, "who", "", "only those that name him, or a group that he is known to be in")
+	c.Flags().StringVar(&q.Path, "path", "", "only those that contain this path, or lie within it")
+	e.CompleteFlag(c, "who", cli.UserNames)
+	e.CompleteFlag(c, "path", cli.KeyNames)
+	return q
+}
+
+func grantIDs(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (ids []string, _ error) {
+	all, err := impact.AllGrants(ctx, c, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
+	for _, g := range all.GetItems() {
+		ids = append(ids, cli.Described(g.GetId(), g.GetWho()+" "+g.GetPath()))
+	}
+	return ids, err
+}
+
+func grantsList(e *cli.Env) *cobra.Command {
+	var unused *durationpb.Duration
+	var orphaned, overdue, inReview bool
+	c := &cobra.Command{Use: "list", Short: "List your own grants, and those of the paths that you oversee", Args: cobra.NoArgs}
+	q := grantFilter(e, c)
+	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		all, err := impact.AllGrants(cmd.Context(), c, q)
+		if err != nil {
+			return err
+		}
+		all.Items = slices.DeleteFunc(all.Items, func(g *vaultpb.Grant) bool {
+			return orphaned && g.GetOrphaned() == "" || overdue && g.GetReviewBy().AsTime().After(time.Now()) || inReview && !g.GetInReview()
+		})
+		if unused != nil {
+			since := time.Now().Add(-unused.AsDuration())
+			uses, err := impact.Replay(cmd.Context(), e, c, &vaultpb.ReplayUsesRequest{Since: timestamppb.New(since)})
+			if err != nil {
+				return err
+			}
+			all.Items = slices.DeleteFunc(all.Items, func(g *vaultpb.Grant) bool {
+				_, used := slices.BinarySearch(uses.GetUsedGrants(), g.GetId())
+				return used || g.GetDeny() || g.GetMadeAt().AsTime().After(since) || !givesUses(g)
+			})
+		}
+		table := grantTable
+		if orphaned {
+			table.Brief = append(slices.Clone(ruleColumns), cli.At("orphaned"))
+		}
+		return e.ShowItems(cli.Message(all.ProtoReflect()), table)
+	})
+	c.Flags().Var(cli.Period{Into: &unused}, "unused", "only grants of uses that are older than this, such as 90d, and that no use in the usage logs went through since")
+	c.Flags().BoolVar(&orphaned, "orphaned", false, "only those that are for nobody or for no key, or whose owner is gone")
+	c.Flags().BoolVar(&overdue, "overdue", false, "only those whose date of review has passed")
+	c.Flags().BoolVar(&inReview, "in-review", false, "only those that a review waits for")
+	return c
+}
+
+// givesUses reports whether a grant gives something that the usage logs would show.
+func givesUses(g *vaultpb.Grant) bool {
+	for d := range fsm.Deeds() {
+		if d.Has(fsm.Counted) && (&fsm.Rule{Actions: g.GetActions()}).Names(d) {
+			return true
+		}
+	}
+	return false
+}
+
+func grantsRemove(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ChangeGrantsRequest{}
+	var try impact.Trial
+	c := &cobra.Command{
+		Use: "remove ID...", Short: "Remove grants or denies, all of them or none", Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.Completing(grantIDs),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.Remove = args
+			return changeGrants(cmd.Context(), e, c, req, try)
+		}),
+	}
+	cli.WhyFlag(c, &req.Reason, false)
+	try.Flags(c)
+	return c
+}
+
+func ofGrant(c cli.Column) cli.Column {
+	return cli.Column{Title: c.Title, Value: func(o cli.Object) any { g, _ := o.Get("grant").(cli.Object); return c.Value(g) }}
+}
+
+func grantsHistory(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	c := &cobra.Command{Use: "history", Short: "List the changes of grants, the oldest first", Args: cobra.NoArgs}
+	q := grantFilter(e, c)
+	brief := []cli.Column{cli.At("index"), cli.At("time"), {Title: "BY", Value: cli.Who("actor")}, {Title: "CHANGE", Value: func(o cli.Object) any { return map[any]string{false: "added", true: "removed"}[o.Get("removed")] }}}
+	for _, one := range ruleColumns {
+		brief = append(brief, ofGrant(one))
+	}
+	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		return cli.PrintList(cmd, e, &pages, c.ListGrantChanges, q, cli.Layout{Brief: brief, Wide: append(slices.Clone(brief), ofGrant(cli.Column{Title: "ONLY", Value: conditions}), cli.At("reason"))})
+	})
+	pages.Flags(c)
+	return c
+}
+
+func grantsRollback(e *cli.Env) *cobra.Command {
+	var try impact.Trial
+	var reason string
+	c := &cobra.Command{
+		Use: "rollback INDEX --reason TEXT", Short: "Make the grants what they were at an index of their history", Args: cobra.ExactArgs(1),
+		Long: `Undo every change of grants after an index; conclave grants history shows them. It is one new change, with the rights and approvals that such a change needs. Nothing comes back for somebody who has left.`,
+	}
+	q := grantFilter(e, c)
+	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		index, err := strconv.ParseUint(args[0], 10, 64)
+		if err != nil {
+			return cli.BadArgument(fmt.Sprintf("%q is no index", args[0]), "conclave grants history")
+		}
+		req, words, err := undoing(cmd.Context(), c, q, index)
+		if err != nil {
+			return err
+		}
+		if req.Reason = reason; len(words) == 0 {
+			e.Say("the grants are as they were at index %d", index)
+			return nil
+		}
+		for _, line := range words {
+			e.Say("%s", line)
+		}
+		if !try.Dry {
+			if err := e.Confirm(cmd.Context(), fmt.Sprintf("These %d changes are made.", len(words))); err != nil {
+				return err
+			}
+		}
+		return changeGrants(cmd.Context(), e, c, req, try)
+	})
+	cli.WhyFlag(c, &reason, true)
+	try.Flags(c)
+	e.AsksFirst(c)
+	return c
+}
+
+// undoing is the change that undoes all after an index, and the same for people.
+func undoing(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsRequest, index uint64) (req *vaultpb.ChangeGrantsRequest, words []string, err error) {
+	first, last := map[string]*vaultpb.GrantChange{}, map[string]*vaultpb.GrantChange{}
+	for page, err := range client.Pages(ctx, c.ListGrantChanges, q, func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if index < page.GetCompleteAfter() {
+			return nil, nil, cli.BadArgument(fmt.Sprintf("the history begins after index %d; older changes are in the lifecycle log", page.GetCompleteAfter()), "conclave log list")
+		}
+		for _, change := range page.GetItems() {
+			if id := change.GetGrant().GetId(); change.GetIndex() > index {
+				first[id], last[id] = cmp.Or(first[id], change), change
+			}
+		}
+	}
+	req = &vaultpb.ChangeGrantsRequest{}
+	for _, id := range slices.Sorted(maps.Keys(first)) {
+		g, verb := first[id].GetGrant(), "remove"
+		switch removed := first[id].GetRemoved(); {
+		case removed != last[id].GetRemoved(): // it is as it was
+			continue
+		case removed:
+			req.Add, verb = append(req.Add, g), "add"
+		default:
+			req.Remove = append(req.Remove, id)
+		}
+		o := cli.Message(g.ProtoReflect())
+		words = append(words, strings.TrimSpace(fmt.Sprintf("%s %s: %s %s %s %s", verb, id, g.GetWho(), may(o), g.GetPath(), conditions(o))))
+	}
+	return req, words, nil
+}
+
+func rolesCommand(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "roles", Short: "Show the bundles of actions that a grant can name", Args: cobra.NoArgs,
+		Long: `Show the bundles of actions that a grant can name. A certificate of an administrator or an auditor has its role on everything. The label users of a key gives the role user on that key.`,
+		RunE: func(*cobra.Command, []string) error {
+			var all []any
+			var lines strings.Builder
+			for _, role := range fsm.Roles() {
+				var actions []string
+				for d := range fsm.Deeds() {
+					if role.Has(d) && d.Action.Granted() == d.Action {
+						actions = append(actions, string(d.Action))
+					}
+				}
+				all = append(all, cli.Object{{Name: "role", Value: string(role)}, {Name: "actions", Value: anyOf(actions)}})
+				fmt.Fprintf(&lines, "%-16s  %s\n", role, strings.Join(actions, " "))
+			}
+			return e.PrintText(cli.Object{{Name: "items", Value: all}}, lines.String())
+		},
+	}
+}
+
+func anyOf(texts []string) []any {
+	all := make([]any, len(texts))
+	for i, t := range texts {
+		all[i] = t
+	}
+	return all
+}
+
+func groupCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "group", Short: "Lists of people in the cluster's state, for grants and approvals"}
+	c.AddCommand(groupChange(e, true), groupChange(e, false), &cobra.Command{
+		Use: "list", Short: "List the members of all groups, and whether each can approve now", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListGroups(cmd.Context(), &vaultpb.ListGroupsRequest{})
+			if err != nil {
+				return err
+			}
+			return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: cli.ColumnsOf("group", "who", "approves"), Wide: cli.ColumnsOf("group", "who", "approves", "certificate")})
+		}),
+	})
+	return c
+}
+
+func groupChange(e *cli.Env, add bool) *cobra.Command {
+	req := &vaultpb.ChangeGroupRequest{}
+	c := &cobra.Command{
+		Use: "remove GROUP WHO...", Short: "Remove members; their approvals stop counting", Args: cobra.MinimumNArgs(2),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if req.Name, req.RequestId = args[0], e.Flags.RequestID; add {
+				req.Add = args[1:]
+			} else {
+				req.Remove = args[1:]
+			}
+			err := e.Show(c.ChangeGroup(cmd.Context(), req))
+			for _, who := range req.GetRemove() {
+				impact.Reach{Env: e, Client: c}.NearPeople(cmd.Context(), err, who)
+			}
+			if err == nil && !add {
+				e.Say("removed %s", impact.Amount(len(req.GetRemove()), "person", "people"))
+			}
+			return err
+		}),
+	}
+	if add {
+		c.Use, c.Short = "add GROUP WHO...", "Add members; the first one makes the group"
+		c.Long = `Add members; the first one makes the group. A member approves with the certificate that he has now, and with what he renews it to. One that is issued to his name later does not count. If he has several, write WHO=SERIAL.`
+	}
+	cli.WhyFlag(c, &req.Reason, false)
+	return c
+}
+
+func reviewCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "review", Short: "Have every grant confirmed or revoked, with the reviewer's signature"}
+	req := &vaultpb.StartReviewRequest{}
+	start := &cobra.Command{
+		Use: "start [PATH]", Short: "Put the grants within a path up for review; grants list --in-review shows them", Args: cobra.MaximumNArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.Path, req.RequestId = strings.Join(args, ""), e.Flags.RequestID
+			return e.Show(c.StartReview(cmd.Context(), req))
+		}),
+	}
+	start.Flags().Var(cli.Period{Into: &req.Within}, "within", "after this they are overdue, and go on; without it 14d")
+	cli.WhyFlag(start, &req.Reason, false)
+	c.AddCommand(start, reviewDecide(e, "confirm", "Sign that grants are still needed"), reviewDecide(e, "revoke", "Sign that grants are not needed, and remove them"))
+	return c
+}
+
+func reviewDecide(e *cli.Env, verb, short string) *cobra.Command {
+	req := &vaultpb.DecideReviewRequest{Revoke: verb == "revoke"}
+	c := &cobra.Command{
+		Use: verb + " ID...", Short: short, Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.Completing(grantIDs),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.Grants, req.RequestId = args, e.Flags.RequestID
+			return e.Show(c.DecideReview(cmd.Context(), req))
+		}),
+	}
+	cli.WhyFlag(c, &req.Reason, false)
+	return c
+}

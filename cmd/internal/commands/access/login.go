@@ -1,0 +1,295 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/login"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/oidc"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+type loginFlags struct {
+	jwt, out        string
+	browser, factor bool
+	port            int
+}
+
+func loginCommand(e *cli.Env) *cobra.Command {
+	var f loginFlags
+	c := &cobra.Command{
+		Use: "login [PROVIDER]", Short: "Log in with your company's provider of OpenID Connect", Args: cobra.MaximumNArgs(1),
+		Long: `Log in, and keep the session in a file that only you can read, below $XDG_STATE_HOME (~/.local/state). Commands use it when they are given neither a certificate nor a token.
+
+A program that has a JWT already, such as a pod of Kubernetes, gives it with --jwt-file. See conclave help login.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.login(cmd.Context(), e, strings.Join(args, ""))
+		},
+	}
+	c.Flags().StringVar(&f.jwt, "jwt-file", "", "`file` with a token of the provider; - for stdin")
+	c.Flags().StringVar(&f.out, "file", "", "keep the session in this `file`, for CONCLAVE_TOKEN_FILE")
+	c.Flags().BoolVar(&f.browser, "browser", false, "use a browser on this machine ($BROWSER), and no device code")
+	c.Flags().IntVar(&f.port, "port", 0, "on 127.0.0.1 that the browser comes back to, if the provider wants a fixed one")
+	c.Flags().BoolVar(&f.factor, "factor", false, "have the provider ask you anew, so that its second factor counts for the next five minutes")
+	c.MarkFlagsMutuallyExclusive("jwt-file", "browser")
+	c.MarkFlagsMutuallyExclusive("jwt-file", "factor")
+	return c
+}
+
+func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) error {
+	cfg, err := e.ConfigOf("", "")
+	if err != nil {
+		return err
+	}
+	file := cmp.Or(f.out, cli.SessionFile(e, cfg.CACert))
+	if file == "" {
+		return cli.BadArgument("neither HOME nor XDG_STATE_HOME is set, so there is no place for the session", "--file FILE")
+	}
+	old, err := textfile.Read(file, cli.MaxPEM)
+	if errors.Is(err, textfile.ErrTooLarge) || len(old) > 0 && !warrant.LooksLikeToken(string(textfile.Unmarked(old))) {
+		return cli.BadArgument(file+" holds something else than a session, and is not overwritten", "another --file")
+	}
+	c, err := client.New(cfg)
+	if err != nil {
+		return cli.BadArgument(err.Error(), "")
+	}
+	defer c.Close()
+	token, reply, err := c.NewSession(ctx, provider, func(secret [32]byte) (string, error) { return f.token(ctx, e, c, provider, secret) })
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	if err := wholefile.Write(file, func(w io.Writer) error { _, err := io.WriteString(w, token+"\n"); return err }); err != nil {
+		return cli.NotWritten(file, err)
+	}
+	if _, _, cert, _ := e.Credentials(); f.out == "" && (cert != "" || e.HasToken()) {
+		e.Say("warning: your environment names a certificate or a token, and commands take that before the session")
+	}
+	session := cli.Message(reply.GetSession().ProtoReflect())
+	return e.Print(cli.Object{
+		{Name: "who", Value: session.Get("name")}, {Name: "groups", Value: session.Get("groups")}, {Name: "until", Value: session.Get("not_after")}, {Name: "factor_until", Value: session.Get("factor_until")}, {Name: "id", Value: session.Get("id")}, {Name: "file", Value: file},
+	})
+}
+
+// token is the provider's word for who logs in.
+func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, provider string, secret [32]byte) (string, error) {
+	if f.jwt != "" {
+		jwt, err := e.ReadInput(f.jwt, 32<<10, "")
+		return strings.TrimSpace(string(textfile.Unmarked(jwt))), err
+	}
+	p, err := c.GetProvider(ctx, &vaultpb.GetProviderRequest{Name: provider})
+	if err != nil {
+		return "", err
+	}
+	flow := login.Flow{Issuer: p.GetIssuer(), ClientID: p.GetClientId(), Scopes: p.GetScopes(), Nonce: oidc.Nonce(secret), Fresh: f.factor, ACR: p.GetFactorAcr(), Port: f.port, Say: e.Say}
+	if flow.Client, err = oidc.HTTPClient(p.GetCertificates()); err != nil {
+		return "", err
+	}
+	if f.browser {
+		flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
+	}
+	token, err := flow.Token(ctx)
+	if errors.Is(err, login.ErrAway) {
+		err = kind.New(kind.Unavailable, err.Error(), map[string]string{kind.MetaTry: "again later, or with a certificate"})
+	}
+	return token, err
+}
+
+// browse starts a browser if it can. The person has been told the address anyway.
+func browse(program, address string) {
+	if program == "" && runtime.GOOS == "darwin" {
+		program = "open"
+	}
+	if browser := exec.Command(cmp.Or(program, "xdg-open"), address); strings.HasPrefix(address, "https://") && browser.Start() == nil {
+		go func() { _ = browser.Wait() }()
+	}
+}
+
+func logoutCommand(e *cli.Env) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "logout", Short: "End your session on every node, and remove its file", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := e.ConfigOf("", "")
+			if err != nil {
+				return err
+			}
+			if file == "" && e.HasToken() {
+				return cli.BadArgument("your environment names a token, which may be a session or not", "conclave logout --file FILE, or conclave token revoke ID")
+			}
+			file = cmp.Or(file, cli.SessionFile(e, cfg.CACert))
+			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+				e.Say("you are not logged in")
+				return nil
+			}
+			if err := cfg.LoadToken(file); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			c, err := client.New(cfg)
+			if err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			defer c.Close()
+			id, _ := warrant.TokenKey(cfg.APIToken)
+			if _, err := c.RevokeToken(cmd.Context(), &vaultpb.RevokeTokenRequest{Id: id, Reason: "logout"}); err != nil && kind.Of(err) != kind.Unauthenticated {
+				return err // the file stays, to try again with
+			}
+			e.Say("logged out")
+			return os.Remove(file)
+		},
+	}
+	c.Flags().StringVar(&file, "file", "", "of the session, as login had it")
+	return c
+}
+
+func providerCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "provider", Short: "Issuers of OpenID Connect or of other JWTs, whose people can log in"}
+	remove, deny := PkiDistrust(e), PkiDeny(e) // a provider is a foreign authority
+	remove.Use, remove.Short = "remove NAME", "End all its sessions and logins; its people's grants stay, and are listed as orphaned"
+	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "End somebody's sessions, and refuse his logins"
+	deny.Flags().Lookup("serial").Hidden = true
+	deny.Long = "End somebody's sessions, and refuse his logins. A name means whoever has it here, and whoever the provider called so at his last login. It says whose sessions have ended."
+	c.AddCommand(providerAdd(e), remove, deny, &cobra.Command{
+		Use: "list", Short: "List the providers, with who is denied", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListTrusted(cmd.Context(), &vaultpb.ListTrustedRequest{})
+			if err != nil {
+				return err
+			}
+			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() == nil })
+			WarnOfRules(e, reply.GetItems(), "conclave provider add")
+			of := func(name string) cli.Column {
+				return cli.Column{Title: strings.ToUpper(name), Value: func(o cli.Object) any { p, _ := o.Get("provider").(cli.Object); return p.Get(name) }}
+			}
+			brief := []cli.Column{cli.At("name"), of("issuer"), of("audience"), deniedColumn}
+			return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: brief, Wide: append(slices.Clone(brief), of("identity_claim"), of("groups_claim"), of("require"), cli.At("max_life"), cli.At("since"))})
+		}),
+	})
+	return c
+}
+
+func providerAdd(e *cli.Env) *cobra.Command {
+	p := &vaultpb.Provider{}
+	req := &vaultpb.TrustAuthorityRequest{Authority: &vaultpb.ForeignAuthority{Provider: p}}
+	var ca string
+	var require []string
+	c := &cobra.Command{
+		Use: "add NAME --issuer URL --audience CLIENT", Short: "Let the people of a provider log in; one of that name is replaced", Args: cobra.ExactArgs(1),
+		Long: `Let the people of a provider log in. They have no right until a grant names them, as NAME/IDENTITY or @NAME/GROUP. The node that you call asks the issuer for its keys first. Replacing a provider ends its sessions.
+
+  conclave provider add corp --issuer https://id.example.com --audience conclave --identity-claim email --groups-claim groups --scope email
+
+A claim inside another is written with a slash: kubernetes.io/namespace.`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+			if p.Require, err = cli.SplitPairs("require", require); err != nil {
+				return err
+			}
+			if ca != "" {
+				all, err := readCertificates(ca)
+				if err != nil {
+					return err
+				}
+				for _, one := range all {
+					req.Authority.Certificates = append(req.Authority.Certificates, one.Raw)
+				}
+			}
+			req.Authority.Name, req.RequestId = args[0], e.Flags.RequestID
+			if err = e.Show(c.TrustAuthority(cmd.Context(), req)); err == nil {
+				warnOfThieves(cmd.Context(), e, c, args[0])
+			}
+			return err
+		}),
+	}
+	s := c.Flags()
+	s.StringVar(&p.Issuer, "issuer", "", "https `URL`, as its tokens have it in iss")
+	s.StringVar(&p.Audience, "audience", "", "that tokens must name; for people the `client` id of Conclave at the provider")
+	s.StringVar(&ca, "ca", "", "`file` with the CA of the provider's server; without it the system's")
+	listflag.Var(s, &p.Scopes, "scope", "that a login asks for beside openid; repeatable")
+	s.StringVar(&p.SubjectClaim, "subject-claim", "", "`claim` that is never given to another person; without it sub")
+	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` by which grants and logs call him; without it sub")
+	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` with his groups")
+	listflag.LinesVar(s, &require, "require", "`claim=value` that every token must have; repeatable")
+	listflag.Var(s, &p.FactorAmr, "factor-amr", "values of amr that mean a second factor; without these and --factor-acr: mfa")
+	listflag.Var(s, &p.FactorAcr, "factor-acr", "values of acr that mean a second factor")
+	s.Var(cli.Period{Into: &req.Authority.MaxLife}, "max-life", "of a session; without it 8h")
+	s.StringVar(&req.Reason, "reason", "", "why, for the log")
+	returningFlag(c, req)
+	cli.Required(c, "issuer", "audience")
+	return c
+}
+
+func returningFlag(c *cobra.Command, req *vaultpb.TrustAuthorityRequest) {
+	c.Flags().BoolVar(&req.Returning, "returning", false, "it is the one that had this name before: grants and labels that still name its people count again")
+}
+
+func factorCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "factor", Short: "Your second factor: a device that shows codes (TOTP)"}
+	c.AddCommand(factorVerify(e), factorReset(e), &cobra.Command{
+		Use: "enrol", Aliases: []string{"enroll"}, Short: "Get the secret for your device; it counts from its first code on", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.EnrolFactor(cmd.Context(), &vaultpb.EnrolFactorRequest{})
+			if err != nil {
+				return err
+			}
+			uri, err := url.Parse(reply.GetUri())
+			if err != nil {
+				return errors.New("the node's answer is no otpauth URI")
+			}
+			e.Say("Put the secret into your authenticator; it is shown this once. Then: conclave factor verify")
+			return e.Print(cli.Object{{Name: "secret", Value: uri.Query().Get("secret")}, {Name: "uri", Value: reply.GetUri()}})
+		}),
+	})
+	return c
+}
+
+func factorVerify(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "verify", Short: "Show a code, on the terminal or on stdin; it counts for five minutes on every node", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
+			var code []byte
+			if e.Person() {
+				code, err = e.Prompt(cmd.Context(), "Code: ")
+			} else {
+				code, err = e.ReadInput(cli.StandardStream, 64, "")
+			}
+			if err != nil {
+				return err
+			}
+			return e.Show(c.VerifyFactor(cmd.Context(), &vaultpb.VerifyFactorRequest{Code: strings.Join(strings.Fields(string(code)), "")}))
+		}),
+	}
+}
+
+func factorReset(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ResetFactorRequest{}
+	c := &cobra.Command{
+		Use: "reset [WHO] --reason TEXT", Short: "Forget a lost device, yours or somebody's; it needs approval", Args: cobra.MaximumNArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.Who, req.RequestId = strings.Join(args, ""), e.Flags.RequestID
+			return e.Show(c.ResetFactor(cmd.Context(), req))
+		}),
+	}
+	cli.WhyFlag(c, &req.Reason, true)
+	return c
+}

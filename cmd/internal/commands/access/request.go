@@ -1,0 +1,277 @@
+package access
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+func approvalCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "approval", Short: "What needs a second person, in the whole cluster"}
+	req := &vaultpb.RequireApprovalRequest{Rule: &vaultpb.Approval{}}
+	require := &cobra.Command{
+		Use: "require OPERATION QUORUM [GROUP...]", Short: "Demand approvals for an operation; a quorum of 0 removes the rule", Args: cobra.MinimumNArgs(2),
+		Long: `Demand that so many members of these groups approve an operation; without a group, custodians. Lowering a rule needs the approval that it demands. A class demands more for its keys: conclave class update --approval.
+
+Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave actions -o wide shows what each covers.`,
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return fsm.ApprovalOperations(false), cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			quorum, err := strconv.ParseUint(args[1], 10, 32)
+			if err != nil {
+				return cli.BadArgument(fmt.Sprintf("the quorum %q is no number", args[1]), "")
+			}
+			req.Rule.Operation, req.Rule.Quorum, req.RequestId = args[0], uint32(quorum), e.Flags.RequestID
+			for _, group := range args[2:] {
+				req.Rule.Groups = append(req.Rule.Groups, strings.TrimPrefix(group, "@"))
+			}
+			return e.Show(c.RequireApproval(cmd.Context(), req))
+		}),
+	}
+	cli.WhyFlag(require, &req.Reason, false)
+	columns := []cli.Column{cli.At("operation"), cli.At("class"), cli.At("quorum"), {Title: "OF", Value: approvingGroups}, cli.As("can approve", "approvers")}
+	c.AddCommand(require, &cobra.Command{
+		Use: "list", Short: "List what the cluster and its classes demand, and how many could approve", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListApprovals(cmd.Context(), &vaultpb.ListApprovalsRequest{})
+			if err != nil {
+				return err
+			}
+			return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: columns, Wide: columns})
+		}),
+	})
+	return c
+}
+
+func approvingGroups(o cli.Object) any {
+	if groups, _ := o.Get("groups").([]any); len(groups) > 0 {
+		return groups
+	}
+	return fsm.CustodiansGroup
+}
+
+func requestCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "request", Short: "Commands that wait for approval",
+		Long: `A command that needs approval ends with exit code 5, and is kept as a request for 24 hours. Approvers sign it. Then its requester executes it: with conclave request wait, or by giving the same command again. See conclave help four-eyes.`,
+	}
+	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
+	return c
+}
+
+// AsApprover is withClient for a command that custodians give too, by their identity.
+func AsApprover(e *cli.Env, c *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+	if c.RunE = e.WithClient(run); e.Deps.Custodian == nil {
+		return c
+	}
+	open := e.Deps.Custodian(e, c)
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		name, key, wipe, err := open()
+		if err != nil {
+			return err
+		} else if key == nil {
+			return e.WithClient(run)(cmd, args)
+		}
+		defer wipe()
+		conn, err := e.DialAs(cmd.Context(), name, key, func(string) bool { return false })
+		if err != nil {
+			return err
+		}
+		defer conn.(*client.Client).Close()
+		return run(cmd, conn.(*client.Client), args)
+	}
+	return c
+}
+
+func requestIDs(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (ids []string, _ error) {
+	reply, err := c.ListRequests(ctx, &vaultpb.ListRequestsRequest{})
+	for _, r := range reply.GetItems() {
+		ids = append(ids, cli.Described(r.GetId(), r.GetAction()))
+	}
+	return ids, err
+}
+
+func requestList(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	q := &vaultpb.ListRequestsRequest{}
+	brief := []cli.Column{cli.At("id"), cli.At("state"), {Title: "BY", Value: cli.Who("requester")}, cli.As("expires", "expires_at"), {Title: "COMMAND", Value: func(o cli.Object) any {
+		words, _ := o.Get("words").([]any)
+		named := slices.IndexFunc(words, func(word any) bool { return strings.Contains(cli.TextOf(word), "name: ") })
+		return cli.Phrase(append([]any{o.Get("action")}, words[max(named, 0):min(max(named, 0)+1, len(words))]...))
+	}}}
+	c := AsApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			return cli.PrintList(cmd, e, &pages, c.ListRequests, q, cli.Layout{Brief: brief, Wide: cli.ColumnsOf("id", "state", "requester", "expires_at", "ended_by", "action", "words")})
+		})
+	c.Flags().BoolVar(&q.All, "all", false, "those that have ended, too")
+	pages.Flags(c)
+	return c
+}
+
+// inWords is a request for people. What it says of the command comes from the signed bytes, and not from the node's words.
+func inWords(r *vaultpb.ChangeRequest) (string, error) {
+	signed, err := client.Signed(r)
+	if err != nil {
+		return "", err
+	}
+	command, err := fsm.DecodeCommand(signed.Command)
+	if _, unknown := command.(fsm.Ignored); err != nil || unknown {
+		return "", kind.New(kind.Unsupported, "this program cannot read the request's command: take the release that the cluster runs", nil)
+	}
+	var b strings.Builder
+	line := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "%-10s  %s\n", name, quote.Line(value))
+		}
+	}
+	line("request", r.GetId())
+	line("state", strings.TrimSuffix(r.GetState()+": "+r.GetEndReason(), ": "))
+	line("requester", string(fsm.WhoOf(fsm.Actor(signed.Requester))))
+	line("command", fmt.Sprintf("%s (%s)", fsm.ActionOf(command), fsm.DeedOf(command).Does))
+	for _, word := range fsm.Words(command) {
+		line("", word)
+	}
+	line("note", r.GetWhy())
+	for _, q := range r.GetQuorums() {
+		line("needs", q.GetNeeds())
+		line("approved", strings.Join(q.GetHave(), ", "))
+		line("can", strings.Join(q.GetCan(), ", "))
+	}
+	line("expires", r.GetExpiresAt().AsTime().Format(time.RFC3339))
+	return b.String(), nil
+}
+
+func showRequest(e *cli.Env, reply *vaultpb.RequestReply, err error) error {
+	if err != nil {
+		return err
+	}
+	words, err := inWords(reply.GetRequest())
+	if err != nil {
+		return err
+	}
+	return e.PrintText(cli.Message(reply.GetRequest().ProtoReflect()).With("index", reply.GetIndex()), words)
+}
+
+func requestShow(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show a request's command in words, and who can approve it", Args: cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(requestIDs))}
+	return AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
+		return showRequest(e, reply, err)
+	})
+}
+
+func requestDecide(e *cli.Env, approve bool) *cobra.Command {
+	var reason, digest string
+	c := &cobra.Command{Use: "reject ID", Short: "End a request: one approver's no is enough, and its requester withdraws it so", Args: cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(requestIDs))}
+	if approve {
+		c.Use, c.Short = "approve ID", "Sign a request, with your certificate's key or as a custodian"
+		c.Example = `  conclave request approve ID --digest "$(sha256sum <SHA256SUMS)"`
+		c.Flags().StringVar(&digest, "digest", "", "approve only a signature of this digest, in `hex`, which you have computed yourself; else exit code 9")
+		e.AsksFirst(c)
+	}
+	cli.WhyFlag(c, &reason, false)
+	return AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
+		if err != nil {
+			return err
+		}
+		if reply.GetRequest().GetId() != args[0] {
+			return kind.New(kind.NotVerified, "the node shows another request than you asked for: sign nothing, and tell an administrator", nil)
+		}
+		words, err := inWords(reply.GetRequest())
+		if err == nil && cmd.Flags().Changed("digest") {
+			err = signs(reply.GetRequest(), digest)
+			words += "It is for the digest that you gave.\n"
+		}
+		if err == nil && approve {
+			err = e.Confirm(cmd.Context(), words+"You sign that this may be done.")
+		}
+		if err != nil {
+			return err
+		}
+		reply, err = c.Decide(cmd.Context(), reply.GetRequest(), approve, reason)
+		return showRequest(e, reply, err)
+	})
+}
+
+// signs checks that a request is for a signature of a digest, by the bytes that approvers sign. What sha256sum prints after a digest is left out.
+func signs(r *vaultpb.ChangeRequest, digest string) error {
+	digest, _, _ = strings.Cut(digest, " ")
+	want, err := hex.DecodeString(digest)
+	if err != nil || !slices.Contains(cli.DigestSizes, len(want)) { // also an empty one: the command that was to compute it has failed
+		return cli.BadArgument("--digest needs 64, 96 or 128 hexadecimal digits; nothing was approved", "")
+	}
+	command, _ := fsm.DecodeCommand(r.GetCommand())
+	switch use, _ := command.(fsm.UseKey); {
+	case use.Operation != fsm.OpSign:
+		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is not for a signature; nothing was approved", r.GetId()), map[string]string{kind.MetaTry: "conclave request show " + r.GetId()})
+	case !bytes.Equal(want, use.Digest) && !bytes.Equal(want, use.SHA256):
+		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is for the digest %x%x, and yours is %x: the file, the time or the program differs; nothing was approved", r.GetId(), use.Digest, use.SHA256, want),
+			map[string]string{kind.MetaTry: "conclave request reject " + r.GetId()})
+	}
+	return nil
+}
+
+func requestWait(e *cli.Env) *cobra.Command {
+	return AsApprover(e, &cobra.Command{
+		Use: "wait ID", Short: "Wait until your request is approved, and execute it", Args: cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(requestIDs)),
+		Long: `Wait until your request is approved, and execute it. It fails when the request is rejected or expires; --timeout ends the wait sooner.
+
+A command whose result is for you, such as a signature, an export or a new key, is not executed here: give it again when this returns.`,
+	}, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := awaitVerdict(cmd.Context(), e, c, args[0])
+		switch r := reply.GetRequest(); {
+		case err != nil, r.GetState() == fsm.RequestExecuted:
+		case r.GetState() != "approved":
+			return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", r.GetId(), r.GetState(), r.GetEndReason()), ": "), nil)
+		case r.GetRepeat():
+			e.Say("it is approved: give the same command again")
+		default:
+			reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.Flags.RequestID})
+		}
+		return showRequest(e, reply, err)
+	})
+}
+
+// awaitVerdict asks until a request waits no more. People take hours, so it outlasts a cluster that is away for a while.
+func awaitVerdict(ctx context.Context, e *cli.Env, c *client.Client, id string) (*vaultpb.RequestReply, error) {
+	told := ""
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
+		reply, err := c.GetRequest(ctx, &vaultpb.GetRequestRequest{Id: id})
+		if away := kind.Of(err) == kind.Unavailable || kind.Of(err) == kind.Deadline; reply.GetRequest().GetState() != "waiting" && (!away || told == "") {
+			return reply, err
+		}
+		var missing []string
+		for _, q := range reply.GetRequest().GetQuorums() {
+			missing = append(missing, fmt.Sprintf("%s, has %d (%s can approve)", q.GetNeeds(), len(q.GetHave()), cmp.Or(strings.Join(q.GetCan(), ", "), "nobody else")))
+		}
+		if now := strings.Join(missing, "; "); now != told && err == nil {
+			told = now
+			e.Say("waiting: it needs %s", now)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, kind.New(kind.NeedsApproval, "request "+id+" still waits", map[string]string{kind.MetaTry: "conclave request wait " + id})
+		}
+	}
+}

@@ -1,0 +1,362 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/legacy"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func logCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "log", Short: "The lifecycle log: read it, prove it, verify it"}
+	c.AddCommand(logList(e), logVerify(e), logCheckpoint(e), logProve(e), logExport(e), logKeys(e))
+	return c
+}
+
+// eventTable shows an event on one line; the change of state is one column, because it reads as one thing.
+var eventTable = cli.Layout{
+	Brief: []cli.Column{cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"), {Title: "SUBJECT", Value: subject}, {Title: "CHANGE", Value: outcome}},
+	Wide:  append(cli.ColumnsOf("index", "time", "actor", "action", "subject", "version"), cli.Column{Title: "FROM→TO", Value: fromTo}, cli.At("reason"), cli.At("detail")),
+}
+
+func fromTo(o cli.Object) any {
+	from, to := o.Get("from"), o.Get("to")
+	if from == "" && to == "" {
+		return nil
+	}
+	return cmp.Or(cli.TextOf(from), cli.Empty) + "→" + cmp.Or(cli.TextOf(to), cli.Empty)
+}
+
+// because is a member and, behind it, the reason.
+func because(name string) func(cli.Object) any {
+	return func(o cli.Object) any {
+		what, reason := cli.TextOf(o.Get(name)), cli.TextOf(o.Get("reason"))
+		if what == "" || reason == "" {
+			return what + reason
+		}
+		return what + ": " + reason
+	}
+}
+
+// given names who may use a key from an event on.
+var given = regexp.MustCompile(`(^| )users=[^ ]+`)
+
+// outcome of an event: the new state, that a restriction is in force, or who was given a key; of others what there is to tell.
+func outcome(o cli.Object) any {
+	detail := cli.TextOf(o.Get("detail"))
+	switch o.Get("action") {
+	case "barrier.done":
+		return "in force everywhere"
+	case "key.export":
+		form, recipient, _ := strings.Cut(detail, " ") // a terminal may cut the form
+		return recipient + " " + form
+	}
+	if change := cli.TextOf(because("to")(o)); change != "" {
+		return change + given.FindString(detail)
+	}
+	return shortened(detail)
+}
+
+// HistoryTable is of one key.
+var HistoryTable = cli.Layout{Brief: []cli.Column{cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"), {Title: "VERSION", Value: oneVersion}, {Title: "CHANGE", Value: outcome}}, Wide: eventTable.Wide}
+
+// oneVersion that an event is about; nil if it is about the whole key.
+func oneVersion(o cli.Object) any {
+	if v := o.Get("version"); v != uint32(0) {
+		return v
+	}
+	return nil
+}
+
+// subject is what an event is about, without its kind where the action says it: key.create key/payments.
+func subject(o cli.Object) any {
+	kind, _, _ := strings.Cut(cli.TextOf(o.Get("action")), ".")
+	if kind == "barrier" { // most are about keys
+		kind = "key"
+	}
+	return shortened(strings.TrimPrefix(cli.TextOf(o.Get("subject")), kind+"/"))
+}
+
+// longID are ids and serial numbers, of which the first digits tell one from another.
+var longID = regexp.MustCompile(`([0-9a-f]{8})(-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{24,})`)
+
+func shortened(text string) string { return longID.ReplaceAllString(text, "$1…") }
+
+// LastFlag is for lists of events, which begin with the oldest, so that scripts can follow them and people read them as they happened.
+func LastFlag(c *cobra.Command, last *uint32) {
+	c.Flags().Uint32VarP(last, "last", "n", 0, "print only the newest so many, the newest last")
+	for _, name := range []string{"limit", "page-size", "page-token"} {
+		c.MarkFlagsMutuallyExclusive("last", name)
+	}
+}
+
+// ListLast prints the last n events that ask gives, of a log of that size. It reads backwards, in parts that grow: what is looked for may be rare.
+func ListLast(e *cli.Env, ctx context.Context, ask func(context.Context, string) (*vaultpb.EventList, error), size, n uint64, since time.Time, table cli.Layout) error {
+	found := []any{}
+	for end, length := uint64(math.MaxUint64), n; end > 0 && uint64(len(found)) < n; length *= 4 {
+		begin := size - min(size, length)
+		part := []any{}
+		for leaf := begin; leaf < end; {
+			page, err := ask(ctx, strconv.FormatUint(leaf, 10))
+			if err != nil {
+				return err
+			}
+			for _, event := range page.GetItems() {
+				if at := event.GetTime().AsTime(); event.GetLeaf() < end && !at.Before(since) {
+					part = append(part, cli.Message(event.ProtoReflect()))
+				} else if at.Before(since) {
+					begin = 0 // all before it are older still
+				}
+			}
+			if leaf, err = strconv.ParseUint(page.GetNextPageToken(), 10, 64); err != nil { // the last page has none
+				break
+			}
+		}
+		found, end = append(part, found...), begin
+	}
+	found = found[len(found)-int(min(n, uint64(len(found)))):]
+	return e.ShowItems(cli.Object{{Name: "items", Value: found}, {Name: "next_page_token", Value: ""}}, table)
+}
+
+func logList(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	var since, until string
+	var last uint32
+	var kept keptLog
+	query := &vaultpb.ListEventsRequest{}
+	c := &cobra.Command{
+		Use: "list", Short: "List the events of the log, the oldest first", Args: cobra.NoArgs,
+		Example: `  conclave log list -n 20
+  conclave log list --since 24h --action key.
+  conclave log list --actor ada --since 2026-01-31T00:00:00Z --until 2d`,
+		RunE: kept.events(e, func(cmd *cobra.Command, list eventLister, size func() (uint64, error)) (err error) {
+			if query.Since, err = cli.ParseSince("since", since, time.Now()); err != nil {
+				return err
+			}
+			if query.Until, err = cli.ParseSince("until", until, time.Now()); err != nil {
+				return err
+			}
+			if query.Since != nil && query.Until != nil && !query.GetSince().AsTime().Before(query.GetUntil().AsTime()) {
+				return cli.BadArgument("--since is not before --until, so there is nothing between them", "")
+			}
+			if err := checkActions(query.GetActions()); err != nil {
+				return err
+			}
+			if query.Subject, err = wholeSubject(cmd.Context(), list, query.GetSubject()); err != nil {
+				return err
+			}
+			if by := query.GetActor(); by != "" {
+				pages.None = fmt.Sprintf("no event that these flags choose is by %q; names are written as log list shows them, with small and capital letters", by)
+			}
+			if !cmd.Flags().Changed("last") {
+				return cli.PrintList(cmd, e, &pages, list, query, eventTable)
+			}
+			leaves, err := size()
+			if err != nil {
+				return err
+			}
+			from := time.Time{}
+			if query.GetSince() != nil {
+				from = query.GetSince().AsTime()
+			}
+			query.PageSize = cli.MaxPage
+			return ListLast(e, cmd.Context(), func(ctx context.Context, token string) (*vaultpb.EventList, error) {
+				query.PageToken = token
+				return list(ctx, query)
+			}, leaves, uint64(last), from, eventTable)
+		}),
+	}
+	c.Flags().StringVar(&query.Subject, "subject", "", "only events about this: payments/eu, n1, or with its kind: key/payments/eu, node/n1, cluster")
+	sinceFlag(c, &since, "events")
+	c.Flags().Var(cli.Instant{Into: &until}, "until", "only events before then")
+	c.Flags().StringVar(&query.Actor, "actor", "", "only what this person or node did: ada, node/n1")
+	listflag.Var(c.Flags(), &query.Actions, "action", "only these `actions`: key.suspend, or key. for all of keys")
+	e.CompleteFlag(c, "subject", cli.KeySubjects)
+	cli.Complete(c, "action", actions()...)
+	pages.Flags(c)
+	LastFlag(c, &last)
+	kept.flags(c)
+	return c
+}
+
+// actions are the names of all that the log can have: not of what only reads, or uses a key.
+func actions() []string {
+	var all []string
+	for d := range fsm.Deeds() {
+		if d.Writes() || d.Who == fsm.ByItself {
+			all = append(all, string(d.Action))
+		}
+	}
+	return all
+}
+
+// checkActions refuses a filter that no event can pass: an empty answer would say that nothing happened.
+func checkActions(wanted []string) error {
+	all := append(actions(), legacy.RetiredActions()...)
+	for _, w := range wanted {
+		if slices.Contains(all, w) || strings.HasSuffix(w, ".") && slices.ContainsFunc(all, func(a string) bool { return strings.HasPrefix(a, w) }) {
+			continue
+		}
+		if d := fsm.Action(w).Deed(); d.Uses() {
+			return cli.BadArgument(w+" is a use of a key, and no event of this log", "conclave usage list")
+		} else if d.Has(fsm.Recorded) {
+			return cli.BadArgument(w+" only reads, and is no event of this log", "conclave usage list --action "+w)
+		} else if d.Action != "" {
+			return cli.BadArgument(w+" only reads, and is not logged", "")
+		}
+		near := &cobra.Command{SuggestionsMinimumDistance: 2} // it has a measure for what is nearly the same
+		var meant []string
+		for _, a := range all {
+			if fsm.Action(a).On() == w {
+				return cli.BadArgument(fmt.Sprintf("there is no action %q", w), "--action "+w+".")
+			}
+			if fsm.Action(a).Verb() == w {
+				meant = append(meant, a)
+			}
+			near.AddCommand(&cobra.Command{Use: a, Run: func(*cobra.Command, []string) {}})
+		}
+		try := "conclave actions"
+		if meant = append(meant, near.SuggestionsFor(w)...); len(meant) > 0 {
+			try = "--action " + strings.Join(meant, ", --action ")
+		}
+		return cli.BadArgument(fmt.Sprintf("there is no action %q", w), try)
+	}
+	return nil
+}
+
+// wholeSubject is a subject with its kind, which tables leave out: that of which there are events.
+func wholeSubject(ctx context.Context, list eventLister, name string) (string, error) {
+	if name == "" || fsm.IsSubject(name) {
+		return name, nil
+	}
+	var found []string
+	for _, of := range fsm.SubjectKinds() {
+		reply, err := list(ctx, &vaultpb.ListEventsRequest{Subject: of + "/" + name, PageSize: 1})
+		if kind.Of(err) == kind.Denied { // users follow keys, and nothing else
+			return cli.KeySubject + name, nil
+		}
+		if err != nil {
+			return "", err
+		}
+		if len(reply.GetItems()) > 0 {
+			found = append(found, of+"/"+name)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return "", kind.New(kind.NotFound, fmt.Sprintf("no event has the subject %q; people are no subjects, their certificates are", name),
+			map[string]string{kind.MetaTry: "conclave log list -o wide, with --action certificate. for what people were given, or --actor NAME for what they did"})
+	case 1:
+		return found[0], nil
+	}
+	return "", cli.BadArgument(fmt.Sprintf("%q can be %s", name, strings.Join(found, " or ")), "--subject "+found[0])
+}
+
+func sinceFlag(c *cobra.Command, since *string, what string) {
+	c.Flags().Var(cli.Instant{Into: since}, "since", "only "+what+" from then on: how long ago (24h, 7d), or an RFC 3339 `time`")
+}
+
+func watchCommand(e *cli.Env) *cobra.Command {
+	q := &vaultpb.WatchRequest{}
+	all := false
+	limit := 0
+	c := &cobra.Command{
+		Use: "watch", Short: "Print the events of the log as they happen", Args: cobra.NoArgs,
+		Long: `Print the events of the lifecycle log as they happen, until interrupted. If a node fails, another one goes on: no event is missing or comes twice.
+
+Without --timeout it ends with exit code 6 when no node has answered for 30 seconds. With it, it does so if it has no node when the time is over, or one that has said nothing for 7 seconds. If a node hangs later than that, its last events are left for the next watch.
+
+With -o json each event is one line. To go on after an interruption, give --from-leaf the leaf of the last event plus 1. Administrators and auditors see all events, users those of the keys that they may use.`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
+			if err := checkActions(q.GetActions()); err != nil {
+				return err
+			}
+			if q.Subject, err = wholeSubject(cmd.Context(), c.ListEvents, q.GetSubject()); err != nil {
+				return err
+			}
+			q.FromNow = !all && !cmd.Flags().Changed("from-leaf") && !cmd.Flags().Changed("after-index") // a cursor may stand at 0
+			return watch(e, cmd, c, q, limit)
+		}),
+	}
+	s := c.Flags()
+	s.Uint64Var(&q.FromLeaf, "from-leaf", 0, "begin with this leaf of the log")
+	s.Uint64Var(&q.AfterIndex, "after-index", 0, "begin with what entries above this index caused")
+	s.BoolVar(&all, "from-start", false, "begin with the first event; without any of these only what happens from now on is printed")
+	s.StringVar(&q.Subject, "subject", "", "only events about this: payments/eu, or with its kind: key/payments/eu")
+	s.StringVar(&q.Prefix, "prefix", "", "only events of subjects that begin with this, for example key/payments/")
+	listflag.Var(s, &q.Actions, "action", "only these `actions`: key.suspend, or key. for all of keys")
+	s.IntVar(&limit, "limit", 0, "end after so many events")
+	c.MarkFlagsMutuallyExclusive("from-leaf", "after-index", "from-start")
+	return c
+}
+
+func watch(e *cli.Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchRequest, limit int) error {
+	if limit < 0 {
+		return cli.BadArgument("--limit must be positive", "")
+	}
+	t := e.Look().Table(cli.Layout{Brief: eventTable.Brief, Wide: append(cli.ColumnsOf("leaf"), eventTable.Wide...)})
+	if !t.Wide { // events come one by one, and the columns are to stay where they are
+		copy(t.Widths, []int{len("59s ago"), 8, len("key.deactivate"), 27})
+	}
+	var n int
+	var last *vaultpb.WatchReply
+	for reply, err := range c.Watch(cmd.Context(), q) {
+		switch {
+		case errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded): // Ctrl-C or --timeout: it did what it was to do
+			return nil
+		case err != nil && last != nil:
+			return fmt.Errorf("%w; to miss nothing, go on with --from-leaf %d", err, last.GetNextLeaf())
+		case err != nil:
+			return err
+		}
+		last = reply
+		sayFloor(e, reply.GetArchived())
+		for _, item := range reply.GetItems() {
+			if err := printEvent(e, t, item); err != nil {
+				return err
+			}
+			if n++; n == limit {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func printEvent(e *cli.Env, t *cli.Table, item *vaultpb.Event) error {
+	o := cli.Message(item.ProtoReflect())
+	switch {
+	case e.Flags.Field != "":
+		return e.PrintField(o)
+	case e.Flags.Output == cli.FormatYAML: // a stream of documents
+		if err := e.WriteText("---\n"); err != nil {
+			return err
+		}
+		return e.PrintTree(o)
+	case e.Structured():
+		return e.PrintTree(o)
+	}
+	if err := e.WriteText(t.Add([]cli.Object{o})); err != nil {
+		return fmt.Errorf("printing leaf %d: %w", item.GetLeaf(), err)
+	}
+	return nil
+}
+
+// usageDir is where a node keeps its usage log, below its data directory.
+const usageDir = "usage"

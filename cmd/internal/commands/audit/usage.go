@@ -1,0 +1,328 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/api"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/archive"
+	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/segment"
+	"github.com/conclave-vault/conclave/vault/usage"
+)
+
+func usageCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "usage", Short: "The nodes' logs of single uses of keys"}
+	c.AddCommand(usageList(e), usageVerify(e))
+	return c
+}
+
+var useTable = cli.Layout{
+	Brief: []cli.Column{
+		cli.At("time"), cli.At("node"), {Title: "ACTION", Value: func(o cli.Object) any { return strings.TrimPrefix(cli.TextOf(o.Get("action")), "key.") }},
+		{Title: "KEY", Value: func(o cli.Object) any { return shortened(cli.TextOf(o.Get("key"))) }}, {Title: "BY", Value: cli.Who("principal")}, {Title: "OUTCOME", Value: because("outcome")},
+	},
+	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id"),
+}
+
+func usageList(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	var since, until, dir, keyFile string
+	query := &vaultpb.ListUsesRequest{}
+	c := &cobra.Command{
+		Use: "list", Short: "List single uses of keys, from the nodes' usage logs, the oldest first", Args: cobra.NoArgs,
+		Long: `List single uses of private and secret keys, the oldest first. Each node has a log of what it did itself, and all nodes are asked. If one does not answer, or has moved its oldest files to an archive, a message says whose uses are missing; -o json has it under "unanswered".
+
+Refusals are among them: of keys, of other requests, and of connections. With --reads the list shows instead who read logs, certificates and shares. Each node applies the filters to its own log.
+
+Where a node could not record uses, or may have lost some because it was killed, a line with the outcome not-recorded says so.
+
+The files of release f15aee9 are listed with --data-dir alone: they are not encrypted.
+
+With --data-dir the uses come from files: an archive, or the disk of a former node. They are encrypted, so --log-key is needed. They know keys by their ids, so the cluster is asked for the names, if you have named one.`,
+		Example: `  conclave usage list --key payments/eu --since 24h
+  conclave usage list --actor ada --action sign --since 7d --until 1d
+  conclave usage list --result refused
+  conclave usage list --reads`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			at, err := cli.ParseSince("since", since, time.Now())
+			if err != nil {
+				return err
+			}
+			query.Since = at
+			if query.Until, err = cli.ParseSince("until", until, time.Now()); err != nil {
+				return err
+			}
+			for i, name := range query.GetActions() {
+				if d, err := fsm.ParseAction(name); err == nil { // sign, as the list shows it
+					query.Actions[i] = string(d.Action)
+				}
+			}
+			if _, err := useFilter(query); err != nil {
+				return err
+			}
+			var c *client.Client
+			if dir == "" || len(e.Addresses()) > 0 {
+				if c, err = e.Client(); err != nil {
+					return err
+				}
+				defer c.Close()
+			}
+			list := c.ListUses
+			if dir != "" {
+				if list, err = keptUses(cmd.Context(), e, c, dir, keyFile, query.GetKey()); err != nil {
+					return err
+				}
+			}
+			var missing []*vaultpb.UnansweredNode // of the latest page, which names those of earlier ones too
+			ask := func(ctx context.Context, q *vaultpb.ListUsesRequest, opts ...grpc.CallOption) (*vaultpb.ListUsesReply, error) {
+				reply, err := list(ctx, q, opts...)
+				missing = reply.GetUnanswered()
+				return reply, err
+			}
+			err = cli.PrintList(cmd, e, &pages, ask, query, useTable)
+			for _, m := range missing {
+				e.Say("uses of node %s are missing: %s", m.GetNode(), m.GetError())
+			}
+			return err
+		},
+	}
+	c.Flags().StringVar(&query.Key, "key", "", "only uses of this key")
+	c.Flags().StringVar(&query.Node, "node", "", "only of this node")
+	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
+	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)
+	c.MarkFlagsMutuallyExclusive("node", "data-dir")
+	sinceFlag(c, &since, "uses")
+	c.Flags().Var(cli.Instant{Into: &until}, "until", "only uses before then")
+	c.Flags().StringVar(&query.Actor, "actor", "", "only of this person, program or node: ada, user/ada, node/n1")
+	listflag.Var(c.Flags(), &query.Actions, "action", "only these `actions`: sign, log.list, or key. for all of keys")
+	listflag.Var(c.Flags(), &query.Outcomes, "result", "only these `results`: done, not-verified, withheld, refused")
+	c.Flags().BoolVar(&query.Reads, "reads", false, "who read logs, certificates and shares, instead of uses and refusals")
+	var names []string
+	for d := range fsm.Deeds() {
+		if d.Who != fsm.ByItself && !d.Has(fsm.Reported) {
+			names = append(names, string(d.Action))
+		}
+	}
+	cli.Complete(c, "action", names...)
+	cli.Complete(c, "result", "done", "not-verified", "withheld", "refused")
+	pages.Flags(c)
+	e.CompleteFlag(c, "node", cli.NodeNames)
+	return c
+}
+
+func useFilter(q *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
+	f, err := api.UseFilterFromPB(q)
+	if err == nil {
+		err = vault.CheckUseFilter(f)
+	}
+	if err != nil {
+		return f, cli.BadArgument(err.Error(), "")
+	}
+	return f, nil
+}
+
+const dataDirHelp = "a node's data `directory`, or a folder with files of one node's usage log"
+
+const logKeyHelp = "`file` with the key of that node's logs (conclave log-key)"
+
+// loadLogKey returns nil if no file is named.
+func loadLogKey(file string) (*datakey.Key, error) {
+	if file == "" {
+		return nil, nil
+	}
+	secret, err := logkey.Load(file)
+	if err != nil {
+		return nil, err
+	}
+	defer secret.Wipe()
+	return secret.Key(), nil
+}
+
+// usageFolder finds the files of a usage log. Those of an archive are held against their names.
+func usageFolder(dir string) (string, error) {
+	if files, _ := segment.List(dir); len(files) == 0 {
+		dir = filepath.Join(dir, usageDir)
+	}
+	if _, err := os.Stat(dir); err != nil {
+		return "", fmt.Errorf("no usage log there: %w; --data-dir is data_dir of the node's configuration", err)
+	}
+	if files, _ := segment.List(dir); len(files) == 0 {
+		return "", fmt.Errorf("%s has no file of a usage log, and every node writes one at its start: they were removed", dir)
+	}
+	return dir, archive.CheckFiles(dir)
+}
+
+type useLister = func(context.Context, *vaultpb.ListUsesRequest, ...grpc.CallOption) (*vaultpb.ListUsesReply, error)
+
+// keptUses verifies the files of a usage log, and answers from them as a node would. Without a client, keys go by their ids.
+func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, key string) (useLister, error) {
+	files, err := openUsageFiles(dir, keyFile)
+	switch {
+	case keyFile == "" && files.former == nil:
+		return nil, cli.BadArgument("usage logs are encrypted: --data-dir needs --log-key, the key of that node's logs", "conclave help at-rest")
+	case err != nil:
+		return nil, err
+	case files.former != nil:
+		e.Say("release %s wrote this usage log; it did not record refusals and reads", proof.FormerRelease)
+	}
+	node := "?" // only the record of a start names it
+	summary, err := files.walk(func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
+	if err != nil {
+		return nil, err
+	}
+	names, err := keyNamesByID(ctx, c, key)
+	if err != nil {
+		return nil, err
+	}
+	for id, name := range names {
+		if name == key {
+			key = id
+		}
+	}
+	if key != "" && uuid.Validate(key) != nil {
+		return nil, cli.BadArgument(fmt.Sprintf("%q is neither the name of a key in the cluster nor an id", key), "conclave key list -o wide")
+	}
+	return func(_ context.Context, q *vaultpb.ListUsesRequest, _ ...grpc.CallOption) (*vaultpb.ListUsesReply, error) {
+		from, err := strconv.ParseUint(cmp.Or(q.GetPageToken(), "0"), 10, 64)
+		if err != nil {
+			return nil, cli.BadArgument("the page token is not one of this list", "")
+		}
+		f, err := useFilter(q)
+		if err != nil {
+			return nil, err
+		}
+		limit := cmp.Or(int(q.GetPageSize()), cli.MaxPage)
+		wanted := usage.Query{From: from, Limit: limit, KeyID: key, KeyName: names[key], Since: f.Since, Filter: f.Filter}
+		page, err := files.read(wanted, summary.Next)
+		reply := &vaultpb.ListUsesReply{}
+		for _, r := range page.Entries {
+			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
+			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))
+		}
+		if !page.Done {
+			reply.NextPageToken = strconv.FormatUint(page.Next, 10)
+		}
+		if page.Begins.After(q.GetSince().AsTime()) {
+			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{Node: node, Error: "these files begin on " + cli.FormatDate(page.Begins) + "; earlier ones are elsewhere"})
+		}
+		if !summary.Stopped.IsZero() {
+			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{Node: node, Error: "its log was full since " + cli.FormatDate(summary.Stopped)})
+		}
+		return reply, err
+	}, nil
+}
+
+// keyNamesByID has the keys whose names begin with a prefix, destroyed ones too.
+func keyNamesByID(ctx context.Context, c *client.Client, prefix string) (map[string]string, error) {
+	names := map[string]string{}
+	if c == nil {
+		return names, nil
+	}
+	for _, states := range [][]string{nil, {fsm.StateDestroyed.String(), fsm.StateDestroyedCompromised.String()}} {
+		query := &vaultpb.ListKeysRequest{PageSize: cli.MaxPage, Prefix: prefix, States: states}
+		for page, err := range client.Pages(ctx, c.ListKeys, query, func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }) {
+			if err != nil {
+				return nil, fmt.Errorf("asking for the names of keys (without CONCLAVE_ADDR their ids are shown): %w", err)
+			}
+			for _, k := range page.GetItems() {
+				names[k.GetId()] = k.GetName()
+			}
+		}
+	}
+	return names, nil
+}
+
+func usageVerify(e *cli.Env) *cobra.Command {
+	var dir, keyFile string
+	anchors := &anchorCheck{}
+	c := &cobra.Command{
+		Use: "verify --data-dir DIR", Short: "Verify a node's usage log; exit code 1, and the record, if one byte differs or the end is cut off", Args: cobra.NoArgs,
+		Long: `Verify the usage log in a node's data directory, or a copy of it: every record against the one before it. The node may be running.
+That needs no key, and finds damage. With --log-key each record's seal is verified too, which finds a forger who has computed the chain anew.
+
+With --node the log is compared with that node's anchors in the lifecycle log. That finds an end that was cut off, and a forger who has the log key.
+The anchors come from the cluster, or with --log from an export, which is verified first. The last minute may not be anchored yet.
+
+A log of release f15aee9 has neither seals nor anchors: verify it without --log-key and --node.
+
+An archive ends before the log does: name the rest with --continued-in, or leave out later anchors with --until. For a machine whose name another has now, use --until too.`,
+		Example: `  conclave usage verify --data-dir data --node n1
+  conclave usage verify --data-dir archive --continued-in data --node n1 --log log.jsonl`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return verifyUsage(cmd.Context(), e, dir, keyFile, anchors)
+		},
+	}
+	anchors.flags(e, c)
+	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
+	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)
+	_ = c.MarkFlagRequired("data-dir")
+	return c
+}
+
+func verifyUsage(ctx context.Context, e *cli.Env, dir, keyFile string, anchors *anchorCheck) error {
+	files, err := openUsageFiles(dir, keyFile)
+	if err != nil {
+		return err
+	}
+	if files.former != nil && anchors.node != "" {
+		return files.lacks("anchors", "--node")
+	}
+	if err := anchors.fetch(ctx, e); err != nil {
+		return err
+	}
+	s, err := files.walk(nil)
+	if err != nil {
+		return err
+	}
+	end, finding := anchors.judge(usage.Part{Dir: files.dir, Summary: s}, files.key)
+	if files.former != nil {
+		end = withRelease(cli.Object{{Name: "end", Value: "not checked: this release has no anchors; compare next and head with what you have kept"}}, true)
+	}
+	if finding = errors.Join(finding, archive.CheckUses(files.dir, s)); finding != nil && (end == nil || !e.Structured()) {
+		return finding
+	}
+	var notes []string
+	if s.EarlierPruned {
+		notes = append(notes, "earlier files were moved away")
+	}
+	if s.Torn {
+		notes = append(notes, "the end is cut inside a record, as after a crash or while the node writes")
+	}
+	if s.Missing > 0 {
+		notes = append(notes, fmt.Sprintf("%d uses were not recorded because the log or its disk was full", s.Missing))
+	}
+	for _, since := range s.Lost {
+		notes = append(notes, fmt.Sprintf("all uses from %s until the node was killed were not recorded because the log or its disk was full, and how many is not known", since.Format(time.RFC3339)))
+	}
+	uncounted := len(s.Lost) > 0 || !s.Stopped.IsZero()
+	if !s.Stopped.IsZero() {
+		notes = append(notes, fmt.Sprintf("the log has stopped, because it or its disk is full: uses since %s are not recorded", s.Stopped.Format(time.RFC3339)))
+	}
+	if s.Crashes > 0 {
+		notes = append(notes, fmt.Sprintf("crashes, kills and power cuts: %d; uses of the last half second before each may be missing", s.Crashes))
+	}
+	return errors.Join(finding, e.Print(append(cli.Object{
+		{Name: "first", Value: s.First}, {Name: "next", Value: s.Next}, {Name: "uses", Value: s.Uses}, {Name: "starts", Value: s.Starts}, {Name: "missing", Value: s.Missing}, {Name: "missing_uncounted", Value: uncounted}, {Name: "head", Value: fmt.Sprintf("%x", s.Head)},
+		{Name: "note", Value: strings.Join(notes, "; ")},
+	}, end...)))
+}

@@ -1,0 +1,445 @@
+package ca
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/publish"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
+)
+
+// readText reads such a file as UTF-8, in whatever form it was saved. A certificate in DER becomes PEM, and other DER stays. It is for what goes to a node, so a private key is refused.
+func readText(e *cli.Env, path, instead string) ([]byte, error) {
+	file, err := e.ReadInput(path, cli.MaxPEM, instead)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(file)
+	if err := cli.NotPrivate(path, file, "a file without the key; "+instead); err != nil {
+		return nil, err
+	}
+	if _, err := textfile.PEM(file); err != nil {
+		return nil, cli.BadArgument(path+": "+err.Error(), "")
+	}
+	if all, _ := x509.ParseCertificates(file); len(all) > 0 {
+		return textfile.CleanPEM(file), nil
+	}
+	return textfile.Unmarked(file), nil
+}
+
+// readChain is readText for a file that must hold certificates, of X.509 or OpenSSH.
+func readChain(e *cli.Env, path, instead string) ([]byte, error) {
+	text, err := readText(e, path, instead)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := textfile.Certificates(text); err != nil && !cli.SshKey.Match(text) {
+		return nil, cli.BadArgument(path+": "+err.Error(), instead)
+	}
+	return text, nil
+}
+
+// readRequest reads a request for a certificate, and returns it in PEM. Windows and Java write DER.
+func readRequest(e *cli.Env, path string) (string, error) {
+	text, err := readText(e, path, "give one request")
+	if err != nil {
+		return "", err
+	}
+	der, err := textfile.Request(text)
+	if err != nil {
+		return "", cli.BadArgument(path+": "+err.Error(), "openssl req -new")
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), nil
+}
+
+func caCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "ca", Short: "Certificates for others: servers, people, machines, code",
+		Long: "An authority is a key that nobody can copy, and that signs only what its templates allow. See conclave help ca. The certificates by which the cluster knows its own clients are those of conclave pki.",
+	}
+	template := &cobra.Command{Use: "template", Short: "Say what an authority may issue"}
+	template.AddCommand(templateSet(e), templateDelete(e))
+	c.AddCommand(caCreate(e), caInstall(e), caSignAuthority(e), caPublish(e), caList(e), caShow(e), template)
+	c.AddCommand(caIssue(e), caSign(e), caCertificates(e), caGet(e), caRevoke(e), caCRL(e), caChain(e), caServe(e))
+	c.AddCommand(caSSH(e), caSSHTrust(e), caToken(e))
+	return c
+}
+
+func issuerNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (names []string, err error) {
+	page, err := c.ListIssuers(ctx, &vaultpb.ListIssuersRequest{PageSize: cli.MaxPage})
+	for _, i := range page.GetItems() {
+		names = append(names, cli.Described(i.GetName(), i.GetIssues()))
+	}
+	return names, err
+}
+
+func templateNames(ctx context.Context, c *client.Client, _ *cobra.Command, args []string, _ string) (names []string, err error) {
+	if len(args) == 0 {
+		return nil, nil
+	}
+	reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: args[0]})
+	for _, t := range reply.GetIssuer().GetTemplates() {
+		names = append(names, cli.Described(t.GetName(), strings.Join(t.GetNames(), " ")))
+	}
+	return names, err
+}
+
+// ofIssuer is a command whose first argument is an authority. Its use has a word in capitals for each argument.
+func ofIssuer(e *cli.Env, use, short string, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+	words := len(strings.Fields(use)) - 1
+	return &cobra.Command{
+		Use: use, Short: short, Args: cobra.RangeArgs(words-strings.Count(use, "["), words), RunE: e.WithClient(run),
+		ValidArgsFunction: e.Completing(func(ctx context.Context, c *client.Client, cmd *cobra.Command, args []string, typed string) ([]string, error) {
+			if len(args) == 1 && strings.HasSuffix(use, "TEMPLATE") {
+				return templateNames(ctx, c, cmd, args, typed)
+			}
+			return cli.FirstArgument(issuerNames)(ctx, c, cmd, args, typed)
+		}),
+	}
+}
+
+// authorityFlags say what the certificate of an authority has. It returns what reads the subject.
+func authorityFlags(c *cobra.Command, r *vaultpb.IssueAuthorityRequest) (subject func() error) {
+	var parts []string
+	listflag.LinesVar(c.Flags(), &parts, "subject", "a `part` of its name, such as 'CN=Example Root'; repeat it for O, OU, C, ST and L")
+	c.Flags().Var(cli.Period{Into: &r.Life}, "life", "how long its certificate lasts; without it 10y for a root, else 3y")
+	c.Flags().Uint32Var(&r.PathLength, "path-length", 0, "how many authorities may stand below it; without it 1 for a root, else 0")
+	listflag.LinesVar(c.Flags(), &r.Permitted, "permit",
+		"it certifies only these `names`: dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com; repeatable")
+	listflag.LinesVar(c.Flags(), &r.Excluded, "exclude", "it never certifies these `names`; repeatable")
+	listflag.Var(c.Flags(), &r.Usages, "usage",
+		"what certificates below it may be for: server, client, code, email; without it anything")
+	listflag.LinesVar(c.Flags(), &r.Policies, "policy", "`OID` of a certificate policy; repeatable")
+	cli.Complete(c, "usage", x509Usages...)
+	return func() (err error) {
+		if at := slices.IndexFunc(parts, severalParts.MatchString); at >= 0 {
+			return cli.BadArgument(fmt.Sprintf("--subject %q has several parts, and each takes a flag of its own", parts[at]), "--subject 'CN=Example Root' --subject O=Example")
+		}
+		r.Subject, err = cli.SplitPairs("subject", parts)
+		return err
+	}
+}
+
+// severalParts is a name as openssl and Java take it.
+var severalParts = regexp.MustCompile(`[,/] *(CN|O|OU|C|ST|L) *=`)
+
+var x509Usages = []string{"server", "client", "code", "email"}
+
+// newIssuer is what ca create is asked.
+type newIssuer struct {
+	key             vaultpb.CreateKeyRequest
+	certificate     vaultpb.IssueAuthorityRequest
+	request, origin string
+	again, existing bool
+	given           func(flag string) bool
+}
+
+func caCreate(e *cli.Env) *cobra.Command {
+	var n newIssuer
+	var subject func() error
+	c := ofIssuer(e, "create NAME", "Make an authority: its key, and its certificate", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		n.key.Name, n.certificate.Key, n.given = args[0], args[0], cmd.Flags().Changed
+		if err := cmp.Or(subject(), n.check(cmd)); err != nil {
+			return err
+		}
+		return n.make(cmd.Context(), e, c)
+	})
+	c.Long = `Without --parent and --request the authority is a root. The command takes several steps, and goes on where it stopped when it is given again, as after an approval.
+
+For the next certificate of an authority, rotate its key (conclave key rotate NAME) and give the command again. Name constraints and usages stay unless flags name others. What the old version has issued stays valid, and can still be revoked.`
+	c.Example = "  conclave ca create pki/root --subject 'CN=Example Root'\n  conclave ca create pki/servers --parent pki/root --subject 'CN=Example Servers' --permit dns:example.com --publish http://pki.example.com"
+	subject = authorityFlags(c, &n.certificate)
+	c.Flags().StringVar(&n.key.Issues, "issues", "x509", "what it issues: x509, ssh or jwt")
+	c.Flags().StringVar(&n.key.Algorithm, "algorithm", "ecdsa-p256", "of its key")
+	c.Flags().StringVar(&n.key.Class, "class", "", "of its key; without it standard")
+	c.Flags().StringVar(&n.certificate.Name, "parent", "", "the `authority` of this cluster that signs its certificate")
+	c.Flags().StringVar(&n.request, "request", "", "write a request to this `file`, for an authority elsewhere; then: conclave ca install")
+	c.Flags().StringVar(&n.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
+	c.Flags().BoolVar(&n.again, "again", false, "give a version that has a certificate another one, with the same subject")
+	c.Flags().BoolVar(&n.existing, "existing", false, "go on with the key of this name, although neither you nor an administrator made it")
+	c.MarkFlagsMutuallyExclusive("parent", "request")
+	cli.Complete(c, "issues", "x509", "ssh", "jwt")
+	cli.Complete(c, "algorithm", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ed25519")
+	e.CompleteFlag(c, "parent", issuerNames)
+	return c
+}
+
+// check comes before the key is made, because a name is given once.
+func (n *newIssuer) check(cmd *cobra.Command) error {
+	given := func(flags ...string) string {
+		if at := slices.IndexFunc(flags, cmd.Flags().Changed); at >= 0 {
+			return "--" + flags[at]
+		}
+		return ""
+	}
+	terms := []string{"life", "path-length", "permit", "exclude", "usage", "policy"}
+	switch ofX509 := given(append(terms, "subject", "parent", "request", "again")...); {
+	case n.key.GetIssues() != string(fsm.IssuesX509) && ofX509 != "":
+		return cli.BadArgument(ofX509+" is for X.509", "")
+	case n.key.GetIssues() != string(fsm.IssuesX509):
+	case !slices.ContainsFunc(n.certificate.GetSubject(), func(l *vaultpb.Label) bool { return l.GetName() == "CN" }):
+		return cli.BadArgument("an authority needs a common name", "--subject 'CN=Example Root'")
+	case n.request != "" && given(terms...) != "":
+		return cli.BadArgument(given(terms...)+" is not part of a request: whoever signs it decides", "")
+	case n.certificate.GetName() == n.key.GetName():
+		return cli.BadArgument("an authority is not its own parent", "no --parent, for a root")
+	case n.certificate.GetName() == "":
+		if n.certificate.Name = n.key.GetName(); given("path-length") == "" {
+			n.certificate.PathLength = 1
+		}
+	}
+	return nil
+}
+
+func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) error {
+	name := n.key.GetName()
+	if parent := n.certificate.GetName(); parent != "" && parent != name {
+		if _, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: parent}); err != nil {
+			return err
+		}
+	}
+	had, primary, err := n.makeKey(ctx, c)
+	if err != nil {
+		return err
+	}
+	if n.inherit(e, had); had.GetVersion() == primary && !n.again {
+		return kind.New(kind.AlreadyExists, name+" has its certificate", map[string]string{kind.MetaTry: "conclave key rotate " + name + ", for a new key; or --again, for the same one"})
+	}
+	set := &vaultpb.SetIssuerRequest{Name: name}
+	if n.origin != "" {
+		set.Url = new(issuerURL(n.origin, name))
+	}
+	if had.GetUrl() != "" && set.Url != nil && had.GetUrl() != set.GetUrl() {
+		return cli.BadArgument(name+" is published at "+had.GetUrl(), "conclave ca publish, to move it")
+	}
+	switch {
+	case n.key.GetIssues() != string(fsm.IssuesX509):
+	case n.request != "":
+		reply, err := c.RequestCertificate(ctx, &vaultpb.RequestCertificateRequest{Name: name, Subject: n.certificate.GetSubject()})
+		if err == nil {
+			err = writePublic(e, n.request, []byte(reply.GetCsr()))
+		}
+		if err != nil {
+			return err
+		}
+		e.Say("have %s signed, then: conclave ca install %s --chain FILE", n.request, name)
+	default:
+		n.certificate.RequestId = e.Flags.RequestID
+		signed, err := c.IssueAuthority(ctx, &n.certificate)
+		if err != nil {
+			return err
+		}
+		warnOfIssue(e, signed)
+		set.Chain = signed.GetCertificate() + signed.GetChain()
+	}
+	return e.Show(c.SetIssuer(ctx, set))
+}
+
+// inherit gives the next certificate the limits of the present one, but for those that flags name: whoever forgets one must not get an authority for everything.
+func (n *newIssuer) inherit(e *cli.Env, had *vaultpb.Issuer) {
+	at := slices.IndexFunc(had.GetCertificates(), func(c *vaultpb.IssuerCertificate) bool { return c.GetVersion() == had.GetVersion() })
+	if at < 0 || n.request != "" {
+		return
+	}
+	was, next := had.GetCertificates()[at], &n.certificate
+	if !n.given("path-length") && was.PathLength != nil {
+		next.PathLength = min(next.GetPathLength(), was.GetPathLength())
+		if next.GetPathLength() < was.GetPathLength() {
+			e.Say("--path-length was %d, and is %d now; to have it as it was, give the command again with --again --path-length %[1]d", was.GetPathLength(), next.GetPathLength())
+		}
+	}
+	for _, limit := range []struct {
+		flag string
+		into *[]string
+		was  []string
+	}{{"permit", &next.Permitted, was.GetPermitted()}, {"exclude", &next.Excluded, was.GetExcluded()}, {"usage", &next.Usages, was.GetUsages()}} {
+		if !n.given(limit.flag) && len(limit.was) > 0 {
+			*limit.into = limit.was
+			e.Say("--%s stays %s; to lift that, give --%[1]s ''", limit.flag, strings.Join(limit.was, " "))
+		}
+		*limit.into = slices.DeleteFunc(*limit.into, func(text string) bool { return text == "" })
+	}
+}
+
+// makeKey makes the key unless an earlier run has. It returns what the authority has so far, and its key's primary version.
+func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.Issuer, primary uint32, err error) {
+	had, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: n.key.GetName()})
+	if k := kind.Of(err); k == kind.NotFound || k == kind.Denied {
+		_, err = c.CreateKey(ctx, &n.key)
+		return nil, 1, err
+	} else if err != nil {
+		return nil, 0, err
+	}
+	k := had.GetKey()
+	if k.GetIssues() != n.key.GetIssues() || n.key.GetClass() != "" && k.GetClass() != n.key.GetClass() || n.given("algorithm") && k.GetAlgorithm() != n.key.GetAlgorithm() {
+		return nil, 0, kind.New(kind.AlreadyExists, fmt.Sprintf("there is a key %s (%s, class %s, issues %s)", k.GetName(), k.GetAlgorithm(), k.GetClass(), cmp.Or(k.GetIssues(), "nothing")), map[string]string{kind.MetaTry: "another name"})
+	}
+	if who, err := StrangerBehind(ctx, c, k); err != nil {
+		return nil, 0, err
+	} else if who != "" && !n.existing {
+		return nil, 0, kind.New(kind.AlreadyExists, fmt.Sprintf("there is a key %s, made by %s in class %s; its grants, templates and certificates would stay", k.GetName(), who, k.GetClass()),
+			map[string]string{kind.MetaTry: "another name; or --existing, if conclave ca show and conclave log list have only what you expect"})
+	}
+	i, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()})
+	return i.GetIssuer(), k.GetPrimaryVersion(), err
+}
+
+// issuerURL is where the documents of an issuer are, at a server that has the door for verifiers.
+func issuerURL(origin, name string) string {
+	return strings.TrimSuffix(origin, "/") + publish.Prefix + name
+}
+
+func caInstall(e *cli.Env) *cobra.Command {
+	var file string
+	c := ofIssuer(e, "install NAME", "Give an authority the certificate that was signed elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		chain, err := readChain(e, file, "give certificates only")
+		if err != nil {
+			return err
+		}
+		if len(chain) == 0 {
+			return cli.BadArgument(file+" is empty", "")
+		}
+		return e.Show(c.SetIssuer(cmd.Context(), &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Chain: string(chain)}))
+	})
+	c.Flags().StringVar(&file, "chain", "", "PEM `file`: its certificate first, the root last")
+	cli.Required(c, "chain")
+	return c
+}
+
+func caSignAuthority(e *cli.Env) *cobra.Command {
+	req := &vaultpb.IssueAuthorityRequest{}
+	var csr, out string
+	var subject func() error
+	c := ofIssuer(e, "sign-authority NAME", "Sign the certificate of an authority that is kept elsewhere", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		text, err := readRequest(e, csr)
+		if err = cmp.Or(err, subject(), canWrite(e, out)); err != nil {
+			return err
+		}
+		req.RequestId, req.Name, req.Csr = e.Flags.RequestID, args[0], text
+		reply, err := c.IssueAuthority(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		return handOut(e, reply, out, reply.GetCertificate()+reply.GetChain())
+	})
+	subject = authorityFlags(c, req)
+	c.Flags().StringVar(&csr, "csr", "", "PEM `file` with its request; - is stdin")
+	c.Flags().StringVar(&out, "out", cli.StandardStream, "`file` for its certificate and those above it")
+	cli.Required(c, "csr")
+	return c
+}
+
+func caPublish(e *cli.Env) *cobra.Command {
+	var stop bool
+	c := ofIssuer(e, "publish NAME [ADDRESS]", "Say where verifiers get an authority's revocations", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if stop == (len(args) == 2) {
+			return cli.BadArgument("give an address, or --stop", "conclave ca publish "+args[0]+" http://pki.example.com")
+		}
+		req := &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Url: new("")}
+		if !stop {
+			req.Url = new(issuerURL(args[1], args[0]))
+		}
+		return e.Show(c.SetIssuer(cmd.Context(), req))
+	})
+	c.Long = "From then on everybody can fetch the authority's certificates and revocations, without a credential. What it issues names the address; what it has issued keeps the one that it has."
+	c.Flags().BoolVar(&stop, "stop", false, "strangers get nothing any more")
+	return c
+}
+
+func caList(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	c := &cobra.Command{
+		Use: "list", Short: "List the authorities", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			var warnings []string
+			err := cli.PrintList(cmd, e, &pages, func(ctx context.Context, q *vaultpb.ListIssuersRequest, opts ...grpc.CallOption) (*vaultpb.ListIssuersReply, error) {
+				page, err := c.ListIssuers(ctx, q, opts...)
+				for _, one := range page.GetItems() {
+					warnings = append(warnings, one.GetWarnings()...)
+				}
+				return page, err
+			}, &vaultpb.ListIssuersRequest{}, cli.IssuerTable)
+			WarnOf(e, warnings)
+			return err
+		}),
+	}
+	pages.Flags(c)
+	return c
+}
+
+func caShow(e *cli.Env) *cobra.Command {
+	return ofIssuer(e, "show NAME", "Show an authority with its certificates and templates", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
+		defer WarnOf(e, advice.IssuerWarnings(reply.GetIssuer()))
+		return e.Show(reply, err)
+	})
+}
+
+// WarnOf says what the cluster has against authorities, each thing once.
+func WarnOf(e *cli.Env, warnings []string) {
+	for _, warning := range slices.Compact(slices.Sorted(slices.Values(warnings))) {
+		if warning != "" {
+			e.Say("warning: %s", warning)
+		}
+	}
+}
+
+// WarnOfPlannedEnd follows a change of a key's dates. It asks nothing first, because a plan can be taken back.
+func WarnOfPlannedEnd(ctx context.Context, e *cli.Env, c *client.Client, k *vaultpb.Key) {
+	lines, _ := advice.WillEndRevoking(ctx, c, k) // the change is made, whether or not the caller may read the certificates
+	for _, line := range lines {
+		e.Say("warning: %s", line)
+	}
+}
+
+func templateSet(e *cli.Env) *cobra.Command {
+	t := &vaultpb.Template{}
+	var fixed []string
+	c := ofIssuer(e, "set NAME TEMPLATE", "Make a template, or replace all of it", func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		if t.Fixed, err = cli.SplitPairs("set", fixed); err != nil {
+			return err
+		}
+		t.Name = args[1]
+		return e.Show(c.SetTemplate(cmd.Context(), &vaultpb.SetTemplateRequest{RequestId: e.Flags.RequestID, Name: args[0], Template: t}))
+	})
+	c.Long = `In a pattern * stands for one part of a name, ** for one or more, and {user} for the name of the user who asks. A grant says who may use the template:
+
+  conclave grant WHO issue NAME --context template=TEMPLATE`
+	c.Example = "  conclave ca template set pki/servers web --allow 'dns:*.example.com' --usage server --life 30d --max-life 90d"
+	listflag.LinesVar(c.Flags(), &t.Names, "allow",
+		"`pattern` of names, repeatable: dns:*.example.com, ip:10.0.0.0/8, email:{user}@example.com, "+
+			"uri:spiffe://example.com/**, cn:Example *; for SSH user: or host: and ip:; for tokens sub: and aud:")
+	listflag.Var(c.Flags(), &t.Usages, "usage",
+		"what its certificates are for: server, client, code, email; for SSH extensions, such as permit-pty")
+	listflag.LinesVar(c.Flags(), &fixed, "set",
+		"`name=value` that everything has which it issues: O, OU, C, ST or L of the subject; an option of SSH; a claim; repeatable")
+	listflag.LinesVar(c.Flags(), &t.Policies, "policy", "`OID` of a certificate policy; repeatable")
+	c.Flags().BoolVar(&t.Wildcards, "wildcards", false, "a certificate may be for all of *.example.com, where a pattern allows each of those")
+	c.Flags().Var(cli.Period{Into: &t.Life}, "life", "for whoever does not say; without it 30d (SSH 8h, tokens 15m), or --max-life if that is shorter")
+	c.Flags().Var(cli.Period{Into: &t.MaxLife}, "max-life", "the longest that can be asked for; without it --life")
+	cli.Complete(c, "usage", slices.Concat(x509Usages, sshUsages)...)
+	cli.Required(c, "allow")
+	return c
+}
+
+func templateDelete(e *cli.Env) *cobra.Command {
+	return ofIssuer(e, "delete NAME TEMPLATE", "End a template; what was issued by it stays valid", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		return e.Show(c.DeleteTemplate(cmd.Context(), &vaultpb.DeleteTemplateRequest{RequestId: e.Flags.RequestID, Name: args[0], Template: args[1]}))
+	})
+}

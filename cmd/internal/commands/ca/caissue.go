@@ -1,0 +1,450 @@
+package ca
+
+import (
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ops"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// templateFlags say by which template something is asked for, and for how long.
+func templateFlags(e *cli.Env, c *cobra.Command, template *string, life **durationpb.Duration) {
+	c.Flags().StringVar(template, "template", "", "`name` of the template; see conclave ca show")
+	c.Flags().Var(cli.Period{Into: life}, "life", "how long it lasts; without it as the template says")
+	e.CompleteFlag(c, "template", templateNames)
+	cli.Required(c, "template")
+}
+
+// orderFlags say which X.509 certificate is asked for.
+func orderFlags(e *cli.Env, c *cobra.Command, r *vaultpb.IssueX509Request) {
+	templateFlags(e, c, &r.Template, &r.Life)
+	listflag.LinesVar(c.Flags(), &r.Names, "name",
+		"a `name` in the certificate, repeatable: a host, an IP address, a mailbox, a URI, or cn:TEXT")
+}
+
+// kindOfName puts its kind before a name that has none.
+func kindOfName(name string) string {
+	given, _, _ := strings.Cut(name, ":")
+	switch _, err := netip.ParseAddr(name); {
+	case slices.Contains([]string{"dns", "ip", "email", "uri", "cn"}, given):
+		return name
+	case err == nil:
+		return "ip:" + name
+	case strings.Contains(name, "://"):
+		return "uri:" + name
+	case strings.Contains(name, "@"):
+		return "email:" + name
+	}
+	return "dns:" + name
+}
+
+func completeOrder(e *cli.Env, r *vaultpb.IssueX509Request, issuer string) {
+	r.RequestId, r.Name = e.Flags.RequestID, issuer
+	for i, name := range r.GetNames() {
+		r.Names[i] = kindOfName(name)
+	}
+}
+
+func warnOfIssue(e *cli.Env, r *vaultpb.IssuedReply) {
+	if r.GetWarning() != "" {
+		e.Say("warning: %s", r.GetWarning())
+	}
+}
+
+// canWrite is asked before something is issued that could not be kept.
+func canWrite(e *cli.Env, out string) error {
+	if out == cli.StandardStream {
+		return nil
+	}
+	if err := e.MayReplace(out); err != nil {
+		return err
+	}
+	return cli.NotWritten(out, wholefile.Writable(out))
+}
+
+// writePublic writes what is no secret, so that servers and verifiers who run as other users can read it.
+func writePublic(e *cli.Env, path string, data []byte) error {
+	if path == cli.StandardStream {
+		return e.WriteOutput(path, data)
+	}
+	if err := canWrite(e, path); err != nil {
+		return err
+	}
+	return cli.NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.Publish(path, data) }))
+}
+
+// served is a certificate as a server shows it: with the authorities above it, but for the root.
+func served(r *vaultpb.IssuedReply) string {
+	return r.GetCertificate() + r.GetChain()[:max(0, strings.LastIndex(r.GetChain(), "-----BEGIN"))]
+}
+
+// handOut writes a certificate, and says what it is unless stdout has the certificate itself.
+func handOut(e *cli.Env, r *vaultpb.IssuedReply, out, text string) error {
+	warnOfIssue(e, r)
+	if out == cli.StandardStream && e.Structured() {
+		return e.Print(r)
+	}
+	if err := writePublic(e, out, []byte(text)); err != nil {
+		return fmt.Errorf("%w; fetch the certificate with: conclave ca get %s %s", err, r.GetIssued().GetIssuer(), r.GetIssued().GetSerial())
+	}
+	if out == cli.StandardStream {
+		return nil
+	}
+	return e.Print(issuedObject(r).With("file", out))
+}
+
+func issuedObject(r *vaultpb.IssuedReply) cli.Object {
+	return cli.Message(r.GetIssued().ProtoReflect()).With("index", r.GetIndex())
+}
+
+func caSign(e *cli.Env) *cobra.Command {
+	req := &vaultpb.IssueX509Request{}
+	var csr, out string
+	c := ofIssuer(e, "sign NAME", "Sign a certificate for a request from anywhere, or for a key of the cluster", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if csr != "" {
+			var err error
+			if req.Csr, err = readRequest(e, csr); err != nil {
+				return err
+			}
+		}
+		if err := canWrite(e, out); err != nil {
+			return err
+		}
+		completeOrder(e, req, args[0])
+		reply, err := c.IssueX509(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		return handOut(e, reply, out, served(reply))
+	})
+	c.Long = "Of a request only the public key and the names count; --name takes the place of those names. All else comes from the template."
+	c.Example = "  conclave ca sign pki/servers --template web --csr router.csr --out router.crt"
+	orderFlags(e, c, req)
+	c.Flags().StringVar(&csr, "csr", "", "`file` with the request (PKCS #10), in PEM or DER; - is stdin")
+	c.Flags().StringVar(&req.Key, "for-key", "", "`name` of a key of the cluster, whose primary version is certified")
+	c.Flags().StringVar(&out, "out", cli.StandardStream, "`file` for the certificate and the authorities above it, without the root")
+	c.MarkFlagsOneRequired("csr", "for-key")
+	c.MarkFlagsMutuallyExclusive("csr", "for-key")
+	e.CompleteFlag(c, "for-key", cli.KeyNames)
+	return c
+}
+
+var keyTypes = map[string]func() (crypto.Signer, error){
+	"ecdsa-p256": func() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) },
+	"ecdsa-p384": func() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P384(), rand.Reader) },
+	"rsa-2048":   func() (crypto.Signer, error) { return rsa.GenerateKey(rand.Reader, 2048) },
+	"rsa-3072":   func() (crypto.Signer, error) { return rsa.GenerateKey(rand.Reader, 3072) },
+	"rsa-4096":   func() (crypto.Signer, error) { return rsa.GenerateKey(rand.Reader, 4096) },
+	"ed25519": func() (crypto.Signer, error) {
+		_, key, err := ed25519.GenerateKey(rand.Reader)
+		return key, err
+	},
+}
+
+// holding is a key and a certificate in files, and how they are kept.
+type holding struct {
+	order             vaultpb.IssueX509Request
+	prefix, algorithm string
+	renew, watch      bool
+	reload            string
+}
+
+func caIssue(e *cli.Env) *cobra.Command {
+	var h holding
+	c := ofIssuer(e, "issue NAME", "Make a private key here and get its certificate; renew it in time", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if keyTypes[h.algorithm] == nil {
+			return cli.BadArgument(fmt.Sprintf("--algorithm %q: there are %s", h.algorithm, strings.Join(slices.Sorted(maps.Keys(keyTypes)), ", ")), "")
+		}
+		if h.prefix == cli.StandardStream || h.prefix == "" || strings.HasSuffix(h.prefix, "/") {
+			return cli.BadArgument("--out is the beginning of two files' names", "--out /etc/nginx/www")
+		}
+		completeOrder(e, &h.order, args[0])
+		if !h.watch {
+			if h.renew {
+				renewTokenOnce(cmd.Context(), e, c)
+			}
+			o, _, err := h.tend(cmd.Context(), e, c)
+			if err != nil {
+				return err
+			}
+			return e.Print(o)
+		}
+		h.renew, h.order.RequestId = true, ""
+		g, ctx := errgroup.WithContext(cmd.Context())
+		cmd.SetContext(ctx)
+		g.Go(func() error { return h.keep(ctx, e, c) })
+		ops.KeepRenewing(e, cmd, c)
+		return g.Wait()
+	})
+	c.Long = `The private key goes to PREFIX.key and never leaves this machine; one that is there is used. The certificate goes to PREFIX.crt, with the authorities above it.
+
+With --renew the certificate is replaced when a third of its life is left, when it lacks a name or is for another key, or when its authority was revoked, compromised or certified anew; before that nothing is done, so cron can run it. With --watch the command stays and does the same. Both renew the token that they call with. A certificate that was revoked is not renewed.`
+	c.Example = "  conclave ca issue pki/servers --template web --name www.example.com --out /etc/nginx/www --watch --reload 'nginx -s reload'"
+	orderFlags(e, c, &h.order)
+	c.Flags().StringVar(&h.prefix, "out", "", "`prefix` of the files PREFIX.key and PREFIX.crt")
+	c.Flags().StringVar(&h.algorithm, "algorithm", "ecdsa-p256", "of a new private key")
+	c.Flags().BoolVar(&h.renew, "renew", false, "replace a certificate that is due, and leave one that is not")
+	c.Flags().BoolVar(&h.watch, "watch", false, "stay, and renew whenever it is due")
+	c.Flags().StringVar(&h.reload, "reload", "", "shell `command` that has the server read the new certificate; it is run again until it succeeds")
+	cli.Complete(c, "algorithm", slices.Sorted(maps.Keys(keyTypes))...)
+	cli.Required(c, "name", "out")
+	return c
+}
+
+// renewTokenOnce is for cron, whose token would end long before a certificate is due. A login is its person's to renew.
+func renewTokenOnce(ctx context.Context, e *cli.Env, c *client.Client) {
+	if cfg, err := e.Config(); err != nil || cfg.APIToken == "" || e.Session {
+		return
+	}
+	if _, err := ops.RenewToken(ctx, e, c); err != nil && ctx.Err() == nil && kind.Of(err) != kind.Unauthenticated { // the next call says that
+		e.Say("warning: the token is not renewed: %v", err)
+	}
+}
+
+// Pauses of --watch: it asks at least so often whether the certificate was revoked, and tries again after a failure.
+const (
+	watchPause           = time.Hour
+	clockLook            = 10 * time.Second // so often it sees whether the clock was set, or the machine has slept
+	firstRetry, maxRetry = time.Second, 5 * time.Minute
+)
+
+// pauseUnless waits for a time, or until something is due; false if ctx ends first.
+func pauseUnless(ctx context.Context, pause time.Duration, due func() bool) bool {
+	for ; pause > 0; pause -= clockLook {
+		select {
+		case <-time.After(min(pause, clockLook)):
+		case <-ctx.Done():
+			return false
+		}
+		if due() {
+			break
+		}
+	}
+	return true
+}
+
+var errRevoked = kind.New(kind.KeyState, "the certificate is revoked, and is not renewed by itself", map[string]string{kind.MetaTry: "find out why; then remove the key and the certificate, and give the command again"})
+
+// keep outlasts every failure once it has a certificate, but for a revocation.
+func (h *holding) keep(ctx context.Context, e *cli.Env, c *client.Client) error {
+	for retry := firstRetry; ; {
+		o, due, err := h.tend(ctx, e, c)
+		pause := min(max(time.Until(due), firstRetry), watchPause)
+		if _, absent := os.Stat(h.prefix + ".crt"); ctx.Err() != nil {
+			return nil
+		} else if errors.Is(err, errRevoked) || err != nil && absent != nil {
+			return err
+		}
+		if err != nil {
+			pause, retry = retry, min(2*retry, maxRetry)
+			e.Say("warning: %v; trying again in %s", err, pause)
+		} else if retry = firstRetry; o.Get("renewed") == true {
+			e.Say("%s.crt has serial %v; it is renewed at %s", h.prefix, o.Get("serial"), cli.FormatDate(due))
+		}
+		if !pauseUnless(ctx, pause, func() bool { return err == nil && time.Now().After(due) }) {
+			return nil
+		}
+	}
+}
+
+// tend gets a certificate if one is needed, and says when the next one is.
+func (h *holding) tend(ctx context.Context, e *cli.Env, c *client.Client) (_ cli.Object, due time.Time, err error) {
+	file, unread := h.prefix+".crt", h.prefix+".reload"
+	had, err := h.present(ctx, e, c)
+	if err != nil {
+		return nil, due, err
+	}
+	renewed := had == nil || !time.Now().Before(dueOf(had))
+	if renewed {
+		if h.order.Csr, err = h.request(ctx); err == nil {
+			err = canWrite(e, file)
+		}
+		if err != nil {
+			return nil, due, err
+		}
+		if had, err = c.IssueX509(ctx, &h.order); err != nil {
+			return nil, due, err
+		}
+		warnOfIssue(e, had)
+		if h.reload != "" { // first: a crash must not leave a server with the old certificate, and nobody who knows
+			err = wholefile.Replace(unread, []byte("the server has not read the new certificate yet\n"))
+		}
+		if err == nil {
+			err = writePublic(e, file, []byte(served(had)))
+		}
+	}
+	if _, absent := os.Stat(unread); err == nil && absent == nil && h.reload != "" {
+		run := exec.CommandContext(ctx, "/bin/sh", "-c", h.reload)
+		run.Stdout, run.Stderr, run.WaitDelay = e.Deps.Stderr, e.Deps.Stderr, time.Second
+		if err := run.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) { // a server that it has started keeps the pipes
+			return nil, due, fmt.Errorf("%s is new, and --reload failed: %w", file, err)
+		}
+		err = os.Remove(unread)
+	}
+	return issuedObject(had).With("renewed", renewed).With("key", h.prefix+".key").With("certificate", file), dueOf(had), err
+}
+
+// dueOf is when a third of a certificate's life is left.
+func dueOf(r *vaultpb.IssuedReply) time.Time {
+	end := r.GetIssued().GetNotAfter().AsTime()
+	return end.Add(-end.Sub(r.GetIssued().GetIssuedAt().AsTime()) / 3)
+}
+
+// present is what the cluster knows of the certificate in the file; nil if there is none, or it is not the one that is asked for.
+func (h *holding) present(ctx context.Context, e *cli.Env, c *client.Client) (*vaultpb.IssuedReply, error) {
+	file := h.prefix + ".crt"
+	text, err := textfile.Read(file, textfile.MaxPEM)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case err != nil:
+		return nil, cli.BadArgument(err.Error(), "")
+	case !h.renew:
+		return nil, cli.BadArgument(file+" exists already and is not overwritten", "--renew, or another --out")
+	}
+	shown, err := textfile.Certificates(text)
+	if err != nil {
+		return nil, cli.BadArgument(fmt.Sprintf("%s holds no certificate, and is not overwritten: %v", file, err), "another --out")
+	}
+	leaf := shown[0]
+	if leaf.IsCA {
+		return nil, cli.BadArgument(file+" holds the certificate of an authority, and is not overwritten", "another --out, or remove the file")
+	}
+	// The cluster forgets a revocation some days after the certificate's end. Without this note cron would then have a stolen key certified again.
+	serial, note := leaf.SerialNumber.Text(16), h.prefix+".revoked"
+	if noted, err := textfile.Read(note, textfile.MaxPEM); err == nil {
+		if strings.TrimSpace(string(noted)) == serial {
+			return nil, errRevoked
+		}
+		_ = os.Remove(note) // it is about a former certificate, and does no harm if it stays
+	}
+	had, err := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: h.order.GetName(), Serial: serial})
+	if err == nil { // the issuer made it, so renewing it is this command's job, even if the command authenticates with it
+		e.Protected = slices.DeleteFunc(e.Protected, func(used string) bool { return cli.OneFile(e, used, file) })
+	}
+	switch {
+	case kind.Of(err) == kind.NotFound && time.Now().Before(leaf.NotAfter) && !h.sharesAName(leaf):
+		return nil, cli.BadArgument(file+" holds another issuer's certificate for other names, and is not overwritten", "another --out, or remove the file")
+	case kind.Of(err) == kind.NotFound: // it has ended, or is another authority's
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case had.GetIssued().GetCause() != "":
+		if err := wholefile.Replace(note, []byte(serial+"\n")); err != nil {
+			return nil, fmt.Errorf("%w; %w", errRevoked, cli.NotWritten(note, err))
+		}
+		return nil, errRevoked
+	case had.GetWarning() != "": // an authority above it is revoked or compromised
+		return nil, nil
+	}
+	if len(shown) > 1 && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(ops.CertificatePEM(shown[1].Raw))) {
+		return nil, nil // the authority has another certificate now, and this one may be revoked
+	}
+	otherNames := len(h.order.GetNames()) > 0 && !maps.Equal(nameValues(h.order.GetNames()), nameValues(had.GetIssued().GetNames()))
+	if h.lacksKeyOf(leaf) || had.GetIssued().GetTemplate() != h.order.GetTemplate() || otherNames {
+		return nil, nil
+	}
+	return had, nil
+}
+
+// nameValues is the set of names (KIND:VALUE) without their kinds, each in one spelling.
+func nameValues(names []string) map[string]bool {
+	all := map[string]bool{}
+	for _, name := range names {
+		_, value, _ := strings.Cut(name, ":")
+		if a, err := netip.ParseAddr(value); err == nil {
+			value = a.Unmap().String()
+		}
+		all[strings.ToLower(value)] = true
+	}
+	return all
+}
+
+// sharesAName reports whether a certificate is for one of the names that are asked for. It is true if none is asked for, because the template then chooses them.
+func (h *holding) sharesAName(c *x509.Certificate) bool {
+	has := slices.Concat(c.DNSNames, c.EmailAddresses, []string{c.Subject.CommonName})
+	for _, ip := range c.IPAddresses {
+		has = append(has, ip.String())
+	}
+	for _, uri := range c.URIs {
+		has = append(has, uri.String())
+	}
+	return len(h.order.GetNames()) == 0 || slices.ContainsFunc(h.order.GetNames(), func(name string) bool {
+		_, value, _ := strings.Cut(name, ":")
+		return slices.ContainsFunc(has, func(one string) bool { return strings.EqualFold(one, value) })
+	})
+}
+
+// lacksKeyOf reports whether the key's file is gone or has another key, as after a renewal that made a new one and then failed.
+func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
+	text, err := textfile.Read(h.prefix+".key", textfile.MaxPEM)
+	defer clear(text)
+	signer, unread := textfile.PrivateKey(text)
+	if unread != nil {
+		return errors.Is(err, fs.ErrNotExist) // request says what is wrong with it, when it is needed
+	}
+	public, ok := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
+	return !ok || !public.Equal(leaf.PublicKey)
+}
+
+// request is one for the key in the file, which is made if there is none. The key stays, so a renewal replaces one file, and an approval fits the next try.
+func (h *holding) request(ctx context.Context) (string, error) {
+	file := h.prefix + ".key"
+	text, err := wholefile.ReadPrivate(file, cli.MaxPEM)
+	if errors.Is(err, fs.ErrNotExist) {
+		text, err = newPrivateKey(ctx, file, keyTypes[h.algorithm])
+	}
+	defer clear(text)
+	if err != nil {
+		return "", err
+	}
+	key, err := textfile.PrivateKey(text)
+	if err != nil {
+		return "", cli.BadArgument(file+": "+err.Error(), "convert it with openssl pkey, or have a request signed: conclave ca sign")
+	}
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), err
+}
+
+func newPrivateKey(ctx context.Context, file string, generate func() (crypto.Signer, error)) ([]byte, error) {
+	key, err := generate()
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(der)
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	return text, cli.CreateFile(ctx, file, text, 0o600)
+}

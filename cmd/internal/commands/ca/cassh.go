@@ -1,0 +1,188 @@
+package ca
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+func caSSH(e *cli.Env) *cobra.Command {
+	req := &vaultpb.IssueSSHRequest{}
+	var file, out string
+	c := ofIssuer(e, "ssh NAME", "Get an SSH certificate for a user's or a host's public key", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		text, err := e.ReadInput(file, cli.MaxPEM, "give one public key")
+		if err != nil {
+			return err
+		}
+		if text = textfile.Unmarked(text); !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
+			problem := file + " holds no public key of OpenSSH"
+			if format := textfile.Format(text); format != "" {
+				problem += ", but " + format
+			}
+			return cli.BadArgument(problem, "the file whose name ends in .pub   (of a PEM public key: ssh-keygen -i -m PKCS8 -f FILE)")
+		}
+		if out == "" && file != cli.StandardStream {
+			out = strings.TrimSuffix(file, ".pub") + "-cert.pub"
+		}
+		out = cmp.Or(out, cli.StandardStream)
+		if err := canWrite(e, out); err != nil {
+			return err
+		}
+		req.RequestId, req.Name, req.PublicKey = e.Flags.RequestID, args[0], string(text)
+		reply, err := c.IssueSSH(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		return handOut(e, reply, out, reply.GetCertificate())
+	})
+	c.Long = "The template says whether it is a user's or a host's, and what it permits. See conclave help ssh-certificates."
+	c.Example = "  conclave ca ssh ssh/users --template staff --public-key ~/.ssh/id_ed25519.pub"
+	templateFlags(e, c, &req.Template, &req.Life)
+	c.Flags().StringVar(&file, "public-key", "", "`file` with the public key; - is stdin")
+	listflag.Var(c.Flags(), &req.Principals, "principal",
+		"`names` of accounts, or of the host; without it all that the template allows you by name")
+	c.Flags().StringVar(&out, "out", "", "`file` for the certificate; without it KEY-cert.pub, where ssh looks for it")
+	cli.Required(c, "public-key")
+	return c
+}
+
+var (
+	sshUsages    = []string{"permit-pty", "permit-port-forwarding", "permit-agent-forwarding", "permit-X11-forwarding", "permit-user-rc", "no-touch-required"}
+	sshPublicKey = regexp.MustCompile(`^\s*(ssh|ecdsa|sk)-\S+[ \t]+AAAA[^\n]*\s*$`)
+	hostPatterns = regexp.MustCompile(`^[][A-Za-z0-9.:*?!,_-]*$`)
+)
+
+// sshTrust is a folder with what a machine believes of one authority.
+type sshTrust struct{ issuer, dir, hosts string }
+
+func caSSHTrust(e *cli.Env) *cobra.Command {
+	var t sshTrust
+	var every *durationpb.Duration
+	c := ofIssuer(e, "ssh-trust NAME", "Write the files by which sshd and ssh trust an authority; keep them fresh", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if !hostPatterns.MatchString(t.hosts) {
+			return cli.BadArgument(fmt.Sprintf("--hosts %q are no patterns of known_hosts", t.hosts), "--hosts '*.example.com,10.*'")
+		}
+		if every != nil && every.AsDuration() < time.Second {
+			return cli.BadArgument("--every is at least a second", "--every 30s")
+		}
+		if t.issuer = args[0]; every != nil {
+			t.keep(cmd.Context(), e, c, every.AsDuration())
+			return nil
+		}
+		changed, err := t.refresh(cmd.Context(), c)
+		if err != nil {
+			return err
+		}
+		return e.Print(cli.Object{}.With("dir", t.dir).With("changed", len(changed) > 0))
+	})
+	c.Long = `It writes revoked.krl and ca.pub into the folder, for RevokedKeys and TrustedUserCAKeys of sshd. With --hosts it writes known_hosts too, for ssh. Each file is replaced in one step, and stays as it is if the cluster does not answer.
+
+It needs CONCLAVE_ADDR and CONCLAVE_CACERT, by which it verifies the nodes. For an authority that is published it needs no credential; with one, no flood of strangers delays it.`
+	c.Example = "  conclave ca ssh-trust ssh/users --dir /etc/ssh/users --every 30s\n  conclave ca ssh-trust ssh/hosts --dir /etc/ssh/hosts --hosts '*.example.com'"
+	c.Flags().StringVar(&t.dir, "dir", "", "`folder` for the files; one for each authority")
+	c.Flags().StringVar(&t.hosts, "hosts", "", "`patterns` of the hosts for which ssh believes the authority, with commas between")
+	c.Flags().Var(cli.Period{Into: &every}, "every", "stay, and ask again after this time: 30s")
+	cli.Required(c, "dir")
+	return c
+}
+
+// keep outlasts every failure: a machine may start before the cluster does.
+func (t sshTrust) keep(ctx context.Context, e *cli.Env, c *client.Client, pause time.Duration) {
+	for {
+		changed, err := t.refresh(ctx, c)
+		if len(changed) > 0 {
+			e.Say("%s has new files: %s", t.dir, strings.Join(changed, ", "))
+		}
+		if err != nil && ctx.Err() == nil {
+			e.Say("warning: %s may lack revocations: %v; trying again in %s", t.dir, err, pause)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// refresh replaces the files that have changed. The revocations come first, so no key is trusted without them.
+func (t sshTrust) refresh(ctx context.Context, c *client.Client) (changed []string, err error) {
+	files := []string{"revoked.krl", "ca.pub"}
+	if t.hosts != "" {
+		files = append(files, "known_hosts")
+	}
+	for _, name := range files {
+		body, err := fetchPublished(ctx, c, t.issuer, "-/"+name)
+		if err != nil {
+			return changed, err
+		}
+		switch name {
+		case "revoked.krl":
+			if !bytes.HasPrefix(body, []byte("SSHKRL\n\x00")) {
+				return changed, errors.New("the node's answer is no list of revocations, and is not written")
+			}
+		case "known_hosts":
+			body = bytes.ReplaceAll(body, []byte("@cert-authority * "), []byte("@cert-authority "+t.hosts+" "))
+		}
+		path := filepath.Join(t.dir, name)
+		if had, err := textfile.Read(path, len(body)); err == nil && bytes.Equal(had, body) {
+			continue
+		}
+		if err = os.MkdirAll(t.dir, 0o755); err == nil {
+			err = wholefile.Publish(path, body)
+		}
+		if err != nil {
+			return changed, cli.NotWritten(path, err)
+		}
+		changed = append(changed, name)
+	}
+	return changed, nil
+}
+
+func caToken(e *cli.Env) *cobra.Command {
+	req := &vaultpb.IssueJWTRequest{}
+	var out string
+	c := ofIssuer(e, "token NAME", "Get a signed token (JWT) for another service", func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if err := canWrite(e, out); err != nil {
+			return err
+		}
+		req.Name = args[0]
+		reply, err := c.IssueJWT(cmd.Context(), req)
+		switch {
+		case err != nil:
+			return err
+		case out == cli.StandardStream && e.Structured():
+			return e.Print(reply)
+		case out == cli.StandardStream:
+			return e.WriteOutput(out, []byte(reply.GetToken()+"\n"))
+		}
+		if err := e.WriteOutput(out, []byte(reply.GetToken())); err != nil { // no newline: programs send the file as it is
+			return err
+		}
+		reply.Token = ""
+		return e.Print(cli.Message(reply.ProtoReflect()).With("file", out))
+	})
+	c.Long = "All claims but the subject and the audience come from the template. See conclave help jwt. The tokens by which the cluster knows its own clients are those of conclave token."
+	c.Example = "  conclave ca token id/services --template api --out api.jwt"
+	templateFlags(e, c, &req.Template, &req.Life)
+	c.Flags().StringVar(&req.Subject, "subject", "", "whom it is about; not needed if the template allows you only one")
+	listflag.LinesVar(c.Flags(), &req.Audiences, "audience", "whom it is for, repeatable; not needed if the template allows only one")
+	c.Flags().StringVar(&out, "out", cli.StandardStream, "`file` for the token, which only you may read")
+	return c
+}

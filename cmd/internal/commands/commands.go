@@ -1,0 +1,27 @@
+// Package commands assembles the commands that call a running cluster. Each group of conclave --help has a package below this one, and
+// all of them stand in the frame of package cli. The tests here run whole command lines against a cluster.
+package commands
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/audit"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ops"
+)
+
+// With returns a value for cli.Deps.Commands: these commands, and those that more makes. more may be nil.
+func With(more func(*cli.Env) []*cobra.Command) func(*cli.Env) []*cobra.Command {
+	return func(e *cli.Env) []*cobra.Command {
+		all := slices.Concat(keys.Commands(e), ca.Commands(e), access.Commands(e), audit.Commands(e), ops.Commands(e))
+		if more != nil {
+			all = append(all, more(e)...)
+		}
+		return all
+	}
+}

@@ -1,0 +1,322 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// job is one change to many keys, and the first line of its results file. The keys are chosen once, when it begins.
+type job struct {
+	Action       string            `json:"action"`
+	Reason       string            `json:"reason,omitempty"`
+	SuspendedFor string            `json:"suspended_for,omitempty"`
+	States       []string          `json:"states,omitempty"` // that the selector named
+	Set          map[string]string `json:"set,omitempty"`
+	Remove       []string          `json:"remove,omitempty"`
+	Keys         []chosenKey       `json:"keys"`
+}
+
+type chosenKey struct {
+	Name   string `json:"name"`
+	ID     string `json:"id"`     // another cluster may have the same names
+	Newest uint32 `json:"newest"` // version; a key with a later one is not rotated again
+}
+
+var bulkActions = map[string]string{
+	"rotate":  "Rotate the chosen keys that are active",
+	"suspend": "Suspend the chosen keys",
+	"resume":  "Resume the chosen keys that were suspended for one reason",
+	"label":   "Set or remove labels of the chosen keys",
+}
+
+func bulkCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "bulk", Short: "Rotate, suspend, resume or label many keys"}
+	for action := range bulkActions {
+		c.AddCommand(bulkAction(e, action))
+	}
+	var b batch
+	again := &cobra.Command{
+		Use: "continue FILE", Short: "Finish the job in a results file; nothing is done twice", Args: cobra.ExactArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			j, err := openJournal(args[0])
+			if err != nil {
+				return err
+			}
+			defer j.file.Close()
+			left := slices.DeleteFunc(slices.Clone(j.Keys), func(k chosenKey) bool { return j.before[k.Name].finished() })
+			if len(left) > 0 {
+				if err := e.Decide(cmd.Context(), j.question(left)); err != nil {
+					return err
+				}
+			}
+			if err := catchUp(cmd.Context(), c); err != nil {
+				return err
+			}
+			return j.run(cmd.Context(), &b, c)
+		}),
+	}
+	b.flags(e, again)
+	c.AddCommand(again)
+	return c
+}
+
+func bulkAction(e *cli.Env, action string) *cobra.Command {
+	todo, query := job{Action: action}, &vaultpb.ListKeysRequest{}
+	var b batch
+	var all, dryRun bool
+	var path string
+	var set []string
+	c := &cobra.Command{
+		Use: action, Short: bulkActions[action], Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if slices.ContainsFunc(selectorFlags, cmd.Flags().Changed) == all {
+				return cli.BadArgument("choose keys either with --prefix, --label, --class, --algorithm and --state, or with --all", "")
+			}
+			if err := listflag.NotEmpty(cmd.Flags(), selectorFlags...); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			labels, err := cli.SplitPairs("set", set)
+			if err != nil {
+				return err
+			}
+			todo.Set, todo.States = labelMap(labels), query.GetStates()
+			if err := todo.validate(); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			path = cmp.Or(path, "conclave-"+action+time.Now().UTC().Format("-20060102-150405.000")+".jsonl")
+			if !dryRun && errors.Is(wholefile.Vacant(path), fs.ErrExist) {
+				return cli.BadArgument(path+" exists already, so this job may have begun", "conclave bulk continue "+path+"   (or another --results for a new job)")
+			}
+			var plan []keyResult
+			unmatched := slices.Clone(query.GetClasses())
+			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
+				if action == "resume" && !cli.NamesExactly(k, query.GetLabels()) {
+					e.Say("%s is left suspended: its label users has the name in another case", k.GetName())
+					return
+				}
+				unmatched = slices.DeleteFunc(unmatched, func(class string) bool { return class == k.GetClass() })
+				todo.Keys = append(todo.Keys, chosenKey{k.GetName(), k.GetId(), newest(k)})
+				o := keyResult{Name: k.GetName(), Result: "would " + action, Detail: todo.skips(k)}
+				if o.Detail != "" {
+					o.Result = "would skip"
+				}
+				plan = append(plan, o)
+			})
+			if err == nil && len(plan) > 0 && len(unmatched) > 0 {
+				e.Say("warning: NOTHING REACHED in class %s: no key of it matches", strings.Join(unmatched, ", "))
+				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), unmatched...)
+			}
+			switch {
+			case err != nil:
+				return err
+			case len(plan) == 0:
+				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), slices.Concat(unmatched, query.GetLabels(), []string{strings.TrimSuffix(query.GetPrefix(), "/")})...)
+				return kind.New(kind.NotFound, "no key matches, so nothing was done", nil)
+			case dryRun:
+				return showResults(e, plan)
+			}
+			if err := e.Decide(cmd.Context(), todo.question(todo.Keys)); err != nil {
+				return err
+			}
+			j, err := createJournal(path, todo)
+			if err != nil {
+				return err
+			}
+			defer j.file.Close()
+			e.Say("results go to %s", path)
+			return j.run(cmd.Context(), &b, c)
+		}),
+	}
+	cli.ListFilter(e, c, query)
+	b.flags(e, c)
+	f := c.Flags()
+	f.BoolVar(&all, "all", false, "every key")
+	f.BoolVar(&dryRun, "dry-run", false, "only list the keys")
+	f.StringVar(&path, "results", "", "new `file` for the results, which bulk continue reads; without it conclave-"+action+"-TIME.jsonl")
+	switch action {
+	case "label":
+		listflag.LinesVar(f, &set, "set", "`name=value`, repeatable: add or replace this label")
+		listflag.LinesVar(f, &todo.Remove, "remove", "`name` of a label, repeatable")
+	case "resume":
+		f.StringVar(&todo.SuspendedFor, "suspended-for", "", "the `reason` of the suspension; keys that were suspended for another one stay so")
+		cli.Required(c, "suspended-for")
+		fallthrough
+	case "suspend":
+		f.StringVar(&todo.Reason, "reason", "", "why, for the log")
+		cli.Required(c, "reason")
+	}
+	return c
+}
+
+func (j job) validate() error {
+	_, setsUsers := j.Set[fsm.UsersLabel]
+	switch {
+	case bulkActions[j.Action] == "":
+		return fmt.Errorf("there is no action %.40q", j.Action)
+	case setsUsers || slices.Contains(j.Remove, fsm.UsersLabel):
+		return errors.New("the label users says who may use a key; change it with conclave apply, which shows who gains and who loses")
+	case j.Action == "label" && len(j.Set)+len(j.Remove) == 0:
+		return errors.New("--set or --remove is needed; --label only chooses keys")
+	case slices.ContainsFunc(j.Remove, func(name string) bool { return strings.Contains(name, "=") }):
+		return errors.New("--remove takes the name of a label, without a value; --label name=value chooses the keys")
+	case slices.ContainsFunc(j.Remove, func(name string) bool { _, both := j.Set[name]; return both }):
+		return errors.New("--set and --remove name the same label")
+	case (j.Action == "suspend" || j.Action == "resume") && strings.TrimSpace(j.Reason) == "":
+		return errors.New("--reason is empty; whoever reads the log later needs it")
+	}
+	return cmp.Or(validLabels(j.Set), fsm.ValidReason(j.Reason))
+}
+
+func (j job) question(keys []chosenKey) string {
+	var names []string
+	for _, k := range keys[:min(len(keys), 5)] {
+		names = append(names, k.Name)
+	}
+	if more := len(keys) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("and %d more", more))
+	}
+	return fmt.Sprintf("Keys to %s (%d): %s.", j.Action, len(keys), strings.Join(names, ", "))
+}
+
+func newest(k *vaultpb.Key) (n uint32) {
+	for _, v := range k.GetVersions() {
+		n = max(n, v.GetVersion())
+	}
+	return n
+}
+
+// skips says why the job leaves a key alone; "" if it does not.
+func (j job) skips(k *vaultpb.Key) string {
+	state := k.GetState()
+	some := func(is func(*vaultpb.KeyVersion) bool) bool { return slices.ContainsFunc(k.GetVersions(), is) }
+	switch j.Action {
+	case "rotate":
+		if k.GetPublicOnly() {
+			return "only its public half is here"
+		}
+		if s := fsm.StateNamed(state); s != fsm.StateActive && (s == fsm.StateSuspended || !slices.Contains(j.States, state)) {
+			return "it is " + state + ", and a new version would put it into use"
+		}
+	case "suspend": // where a key may come into use without this order, the cluster's refusal must be seen
+		if some(func(v *vaultpb.KeyVersion) bool {
+			return v.GetActivateAt() != nil || fsm.StateNamed(v.GetState()).Accepts(fsm.ActionSuspend) && v.GetSuspendedFor() == ""
+		}) {
+			return ""
+		}
+		if some(func(v *vaultpb.KeyVersion) bool { return v.GetSuspendedFor() == j.Reason }) {
+			return "it is suspended for this reason already"
+		}
+		if !some(func(v *vaultpb.KeyVersion) bool {
+			return v.GetSuspendedFor() != "" || fsm.StateNamed(v.GetState()).Accepts(fsm.ActionActivate)
+		}) {
+			return "it is " + state
+		}
+	case "resume": // the cluster undoes the latest suspension
+		var latest *vaultpb.KeyVersion
+		for _, v := range k.GetVersions() {
+			if v.GetSuspendedIndex() > latest.GetSuspendedIndex() {
+				latest = v
+			}
+		}
+		if latest == nil {
+			return "it is " + state
+		}
+		if latest.GetSuspendedFor() != j.SuspendedFor {
+			return "it was suspended for another reason: " + latest.GetSuspendedFor()
+		}
+	case "label":
+		if req := j.relabel(k); len(req.GetSetLabels())+len(req.GetRemoveLabels()) == 0 {
+			return "its labels need no change"
+		}
+	}
+	return ""
+}
+
+func (j job) relabel(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
+	want := labelMap(k.GetLabels())
+	maps.Copy(want, j.Set)
+	for _, name := range j.Remove {
+		delete(want, name)
+	}
+	req := &vaultpb.UpdateKeyRequest{Name: k.GetName()}
+	req.SetLabels, req.RemoveLabels = labelChanges(labelMap(k.GetLabels()), want)
+	return req
+}
+
+func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {
+	results := make([]keyResult, len(j.Keys))
+	for i, k := range j.Keys {
+		if results[i] = j.before[k.Name]; !results[i].finished() {
+			results[i] = keyResult{Name: k.Name, Result: resultOpen}
+		}
+	}
+	err := b.each(ctx, len(results), func(i int) error {
+		o := &results[i]
+		if o.finished() {
+			return nil
+		}
+		err := o.record(j.change(ctx, b, c, j.Keys[i], j.before[o.Name].RequestID))
+		return cmp.Or(j.note(*o), err)
+	})
+	shown := showResults(b.env, results)
+	return cmp.Or(b.sumUp(results, err, "conclave bulk continue "+j.file.Name()), shown)
+}
+
+// change does the job for one key. request is the id under which an earlier run asked for its rotation.
+func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen chosenKey, request string) (result, detail string, err error) {
+	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: chosen.Name})
+	k := reply.GetKey()
+	switch {
+	case err != nil:
+		return "", "", err
+	case k.GetId() != chosen.ID:
+		return "", "", kind.New(kind.Conflict, "the job chose another key of this name; check that this is the same cluster", nil)
+	case j.Action == "rotate" && newest(k) > chosen.Newest:
+		return resultDone, fmt.Sprintf("version %d was made since the job began", newest(k)), awaitForce(ctx, c, k)
+	case j.skips(k) != "":
+		return resultSkipped, j.skips(k), awaitForce(ctx, c, k)
+	case j.Action == "label":
+		_, err = c.UpdateKey(ctx, j.relabel(k))
+		return resultDone, "", err
+	case j.Action != "rotate":
+		action := changes[slices.IndexFunc(changes, func(ch change) bool { return ch.use == j.Action })].action
+		_, err = c.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{Name: chosen.Name, Action: action, Reason: j.Reason})
+		return resultDone, "", err
+	}
+	// The earlier request may still be on its way, so its id is used again. Once that has expired it can do nothing, and another look at the key decides.
+	id := request
+	if id == "" {
+		id = client.NewRequestID()
+		if err := j.note(keyResult{Name: chosen.Name, Result: resultOpen, RequestID: id}); err != nil {
+			return "", "", err
+		}
+	}
+	done := b.generating(k.GetAlgorithm())
+	reply, err = c.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: chosen.Name, RequestId: id})
+	done()
+	if request != "" && kind.Of(err) == kind.RequestExpired {
+		if err := catchUp(ctx, c); err != nil {
+			return "", "", err
+		}
+		return j.change(ctx, b, c, chosen, "")
+	}
+	return resultDone, fmt.Sprintf("version %d", newest(reply.GetKey())), err
+}

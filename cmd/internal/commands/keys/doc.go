@@ -1,0 +1,2 @@
+// Package keys has the commands that create, change, restrict and use keys.
+package keys

@@ -1,0 +1,305 @@
+package keys
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ecdh"
+	"crypto/ecdsa"
+	"crypto/rsa"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// maxMaterial bounds key files: the PEM of an RSA-4096 key has some 3300 bytes.
+const maxMaterial = 16 << 10
+
+func importKeyCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "import-key", Short: "One-time keys of a node's HSM, to which key material is wrapped for an import"}
+	c.AddCommand(importKeyCreate(e))
+	return c
+}
+
+func importKeyCreate(e *cli.Env) *cobra.Command {
+	req := &vaultpb.CreateImportKeyRequest{}
+	out := ""
+	c := keyArg(e, "create", "Make an import key for one key to come; whoever wraps to it compares its fingerprint", func(cmd *cobra.Command, c *client.Client, name string) error {
+		req.Name = name
+		reply, err := c.CreateImportKey(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		if out != "" {
+			if err := e.WriteOutput(out, []byte(reply.GetPublicKey())); err != nil {
+				return err
+			}
+		}
+		if err := e.Print(reply); err != nil || out != "" || e.Structured() {
+			return err
+		}
+		return e.WriteText("\n" + reply.GetPublicKey())
+	})
+	algorithmFlag(c, &req.Algorithm)
+	c.Flags().StringVar(&out, "out", "", "`file` for the public key, as PEM")
+	formFlag(c, &req.Form, "how the material will be wrapped to it; without it rsa-aes")
+	return c
+}
+
+func keyImport(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ImportKeyRequest{Key: &vaultpb.CreateKeyRequest{}}
+	key, plan := req.Key, &planFlags{}
+	var wrapped, plain, form, public string
+	c := keyArg(e, "import", "Bring a key: your own, wrapped, or somebody's public key", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		if err = plan.create(key); err != nil {
+			return err
+		}
+		key.Name, req.RequestId = name, e.Flags.RequestID
+		if class, export := cmd.Flags().Changed("class"), cmd.Flags().Changed("exportable"); req.GetNextVersion() && (class || export) {
+			reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name})
+			if err != nil {
+				return err
+			}
+			if k := reply.GetKey(); class && k.GetClass() != key.GetClass() || export && (k.GetExportable() == "yes") != key.GetExportable() {
+				return cli.BadArgument(fmt.Sprintf("a version gets what its key has, and not what the flags say: class %s, exportable %s", k.GetClass(), k.GetExportable()), "another name, without --next-version")
+			}
+		}
+		switch {
+		case public != "":
+			req.PublicKey, err = cli.ReadPublicKey(e, public, "the holder's")
+		case plain != "":
+			err = wrapHere(e, cmd, c, req, plain, form)
+		default:
+			req.Wrapped, err = e.ReadInput(wrapped, hsm.MaxImport, "the output of conclave key wrap-for-import")
+			err = cmp.Or(err, cli.NotPrivate(wrapped, req.GetWrapped(), "--plain-file, which wraps it first"))
+		}
+		if err != nil {
+			return err
+		}
+		if err := e.Show(c.ImportKey(cmd.Context(), req)); err != nil {
+			return err
+		}
+		if family := hsm.Algorithm(key.GetAlgorithm()).Family(); public == "" && (family == hsm.FamilyCipher || family == hsm.FamilyDecrypt) {
+			e.Say("keep the original key until everything that it encrypted is encrypted anew: conclave decrypt opens what was encrypted here, and RSA-OAEP with SHA-256 from elsewhere")
+		}
+		return nil
+	})
+	plan.ofNew(e, c, key, "which controls are forced on it; classes for hardware only take no imports")
+	s := c.Flags()
+	s.StringVar(&req.ImportKey, "import-key", "", "`id` of the import key (key import-key create)")
+	s.StringVar(&wrapped, "in", "", "`file` with the wrapped material, or -")
+	s.StringVar(&plain, "plain-file", "", "`file` with the private key (PEM or PKCS#8 DER) or the raw secret: this program makes an import key and wraps it, and only the wrapped form leaves this machine")
+	s.StringVar(&public, "public-file", "", "`file` with somebody else's public key (PEM, DER, a certificate or a line of OpenSSH), to verify what they sign or to encrypt to them")
+	s.BoolVar(&req.NextVersion, "next-version", false, "add it as the next version of a key that was imported, whose class and settings stay")
+	formFlag(c, &form, "with --plain-file: how it is wrapped; without it rsa-aes")
+	c.MarkFlagsOneRequired("in", "plain-file", "public-file")
+	c.MarkFlagsMutuallyExclusive("in", "plain-file", "public-file")
+	c.MarkFlagsMutuallyExclusive("import-key", "plain-file", "public-file")
+	c.MarkFlagsMutuallyExclusive("form", "public-file")
+	for _, ofKey := range []string{"public-file", "label", "description", "purpose", "link", "rotate-every", "activate-at", "deactivate-at"} {
+		c.MarkFlagsMutuallyExclusive("next-version", ofKey)
+	}
+	c.MarkFlagsMutuallyExclusive("in", "form") // the import key has a form
+	c.MarkFlagsRequiredTogether("in", "import-key")
+	return c
+}
+
+// encodedText has all that hex and base64 are made of. Fewer than one in a billion random secrets have nothing else.
+const encodedText = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=\r\n"
+
+// checkMaterial refuses what no node would take, before an import key is made or spent for it.
+func checkMaterial(e *cli.Env, algorithm string, material []byte) error {
+	if family := hsm.Algorithm(algorithm).Family(); (family == hsm.FamilyCipher || family == hsm.FamilyMAC) && cli.PrivateDER(material) {
+		return cli.BadArgument("the file is a private key, and "+algorithm+" takes a raw secret", "the --algorithm of that key")
+	}
+	alg := hsm.Algorithm(algorithm)
+	err := soft.CheckImport(alg, material)
+	switch {
+	case err == nil && !alg.Asymmetric() && len(bytes.Trim(material, encodedText)) == 0:
+		e.Say("warning: the secret is text, and is taken as it is; if it is hex or base64, decode it and import it again, under another name")
+		return nil
+	case err == nil || !alg.Known(): // the cluster may be newer
+		return nil
+	case strings.HasPrefix(algorithm, "hmac-") && !utf8.Valid(material): // so it is neither hex nor base64
+		return cli.BadArgument(err.Error(), "conclave help import-export   (says how to bring an HMAC secret to that length)")
+	case alg.Asymmetric():
+		return cli.BadArgument(err.Error(), "")
+	}
+	return cli.BadArgument(err.Error(), "the bytes themselves (of hex: xxd -r -p FILE, of base64: base64 -d FILE, piped into this command)")
+}
+
+// wrapHere makes an import key and wraps the material of a file to it.
+func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.ImportKeyRequest, path, form string) error {
+	material, err := readMaterial(e, path)
+	if err != nil {
+		return err
+	}
+	defer clear(material)
+	if err := checkMaterial(e, req.GetKey().GetAlgorithm(), material); err != nil {
+		return err
+	}
+	k, err := c.CreateImportKey(cmd.Context(), &vaultpb.CreateImportKeyRequest{Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form})
+	if err != nil {
+		return err
+	}
+	req.ImportKey = k.GetId()
+	public, err := cli.PublicKeyOf([]byte(k.GetPublicKey())) // from the cluster itself: nobody carried it
+	if err != nil {
+		return noImportKey(err)
+	}
+	req.Wrapped, err = wrapTo(public, material)
+	return err
+}
+
+func wrapForImport(e *cli.Env) *cobra.Command {
+	var to, in, out, algorithm, fingerprint string
+	c := &cobra.Command{
+		Use: "wrap-for-import", Short: "Wrap key material to an import key, here and offline", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.SpareInput(e, in, out, "wrapped key", ".wrapped"); err != nil {
+				return err
+			}
+			file, err := e.ReadInput(to, maxMaterial, "the file of conclave key import-key create --out")
+			if err != nil {
+				return err
+			}
+			public, err := cli.PublicKeyOf(file)
+			if err != nil {
+				return noImportKey(err)
+			}
+			material, err := readMaterial(e, in)
+			if err != nil {
+				return err
+			}
+			defer clear(material)
+			if algorithm != "" {
+				if err := checkMaterial(e, algorithm, material); err != nil {
+					return err
+				}
+			}
+			if err := compared(e, cmd.Context(), public, to, fingerprint); err != nil {
+				return err
+			}
+			wrapped, err := wrapTo(public, material)
+			if err != nil {
+				return err
+			}
+			return e.WriteOutput(out, wrapped)
+		},
+	}
+	c.Flags().StringVar(&to, "to", "", "`file` with the import key's public half, as PEM")
+	c.Flags().StringVar(&in, "in", "", "`file` with the private key (PEM or PKCS#8 DER) or the raw secret, or -")
+	c.Flags().StringVar(&out, "out", "", "`file` for the wrapped material, or -")
+	c.Flags().StringVar(&algorithm, "algorithm", "", "check first that the material is a key for this algorithm; a failed import would use up the import key")
+	fingerprintFlag(c, &fingerprint)
+	cli.Complete(c, "algorithm", cli.AlgorithmNames()...)
+	cli.Required(c, "to", "in", "out")
+	return c
+}
+
+func fingerprintFlag(c *cobra.Command, fingerprint *string) {
+	c.Flags().StringVar(fingerprint, "fingerprint", "", "SHA-256 of the public key in --to, as whoever made it told you, and not the one who brought the file; without it you are asked")
+}
+
+// compared has a person compare a public key, by another way than that by which its file came, before anything secret is wrapped to it: whoever carried
+// the file may have put his own key there.
+func compared(e *cli.Env, ctx context.Context, spki []byte, path, given string) error {
+	shown := fsm.Fingerprint(sha256.Sum256(spki))
+	if given != "" {
+		if told, ok := fsm.ParseFingerprint(given); !ok || told != shown {
+			return cli.BadArgument(fmt.Sprintf("the key in %s has the fingerprint %s, and not %s as you gave it: somebody may have exchanged the file. Nothing was wrapped", path, shown.Spoken("-"), given), "")
+		}
+		return nil
+	}
+	answer, err := terminal.Ask(ctx, cli.PrintableLines(fmt.Sprintf("Whoever has the private half of the key in %s will be able to read what is wrapped. The key's fingerprint is\n\n  %s\n\n"+
+		"Did whoever made it tell you the same, on the telephone for instance?", path, shown.Spoken("\n  ")))+"Type yes to go on: ")
+	switch {
+	case kind.Of(err) == kind.InvalidArgument: // the fingerprint is not shown: in a script it would be copied, and not compared
+		return cli.BadArgument("nobody has compared the key in "+path+", and there is no terminal to ask on. Nothing was wrapped", "--fingerprint, as whoever made the key tells you")
+	case err == nil && answer != "yes":
+		return cli.ErrNotConfirmed
+	}
+	return err
+}
+
+// wrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
+func wrapTo(spki, material []byte) ([]byte, error) {
+	key, _ := x509.ParsePKIXPublicKey(spki) // nil for an unknown algorithm, which the error would name by its OID
+	switch key := key.(type) {
+	case *rsa.PublicKey:
+		return keywrap.WrapRSA(key, material)
+	case *ecdsa.PublicKey:
+		if point, err := key.ECDH(); err == nil && point.Curve() == ecdh.P256() {
+			return keywrap.WrapECDH(point, material)
+		}
+	}
+	return nil, noImportKey(errors.New("it is neither an RSA key nor one on P-256"))
+}
+
+func noImportKey(err error) error {
+	return cli.BadArgument("the import key's public half: "+err.Error(), "the file of conclave key import-key create --out")
+}
+
+func formFlag(c *cobra.Command, form *string, usage string) {
+	c.Flags().StringVar(form, "form", "", "`"+strings.Join(hsm.FormNames(), "|")+"`: "+usage)
+	cli.Complete(c, "form", hsm.FormNames()...)
+}
+
+func keyExport(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ExportKeyRequest{}
+	var to, out, fingerprint string
+	c := keyArg(e, "export", "Hand out a version's material, wrapped to a recipient's public key", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		if req.Recipient, err = readRecipient(e, to, req.GetForm()); err != nil {
+			return err
+		}
+		if err := compared(e, cmd.Context(), req.GetRecipient(), to, fingerprint); err != nil {
+			return err
+		}
+		req.Name, req.RequestId = name, e.Flags.RequestID
+		reply, err := c.ExportKey(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		return deliver(e, cmd, reply, "wrapped", reply.GetWrapped(), out)
+	})
+	c.Flags().StringVar(&to, "to", "", "`file` with the recipient's public key, as PEM: RSA from 3072 bits, or on P-256")
+	c.Flags().StringVar(&out, "out", "", "`file` for the wrapped material, or -")
+	fingerprintFlag(c, &fingerprint)
+	formFlag(c, &req.Form, "what the recipient unwraps; without it that of the recipient's kind of key")
+	versionFlag(e, c, &req.Version, "of the key; 0: the primary one")
+	cli.Required(c, "to", "out")
+	return c
+}
+
+// readRecipient finds mistakes here, where the file is.
+func readRecipient(e *cli.Env, path, form string) ([]byte, error) {
+	spki, err := cli.ReadPublicKey(e, path, "the recipient's")
+	if err != nil {
+		return nil, err
+	}
+	var want hsm.Form
+	if form != "" {
+		if want, err = hsm.ParseForm(form); err != nil {
+			return nil, cli.BadArgument(err.Error(), "")
+		}
+	}
+	if _, err := hsm.ParseRecipient(spki, want); err != nil {
+		return nil, cli.BadArgument(err.Error(), "an RSA key from 3072 bits, or one on P-256")
+	}
+	return spki, nil
+}

@@ -1,0 +1,253 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func lockdownCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "lockdown", Short: "Suspend all keys of a class, a label or an owner with one order"}
+	columns := []cli.Column{cli.At("keys"), cli.At("since"), {Title: "BY", Value: cli.Who("by")}, cli.At("reason")}
+	c.AddCommand(
+		lockdownOrder(e, "start", "Suspend them, later ones too; no node uses one when this returns", (*client.Client).StartLockdown),
+		lockdownOrder(e, "lift", "End a lockdown, with approval; each key is as it was", (*client.Client).LiftLockdown),
+		&cobra.Command{
+			Use: "list", Short: "List the lockdowns in force", Args: cobra.NoArgs,
+			RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+				reply, err := c.ListLockdowns(cmd.Context(), &vaultpb.ListLockdownsRequest{})
+				if err != nil {
+					return err
+				}
+				return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: columns, Wide: columns})
+			}),
+		})
+	return c
+}
+
+func lockdownOrder(e *cli.Env, verb, short string, order func(*client.Client, context.Context, *vaultpb.LockdownRequest, ...grpc.CallOption) (*vaultpb.OrderReply, error)) *cobra.Command {
+	req := &vaultpb.LockdownRequest{}
+	c := &cobra.Command{
+		Use: verb + " --class NAME|--label NAME=VALUE|--owner WHO --reason TEXT", Short: short, Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if verb == "start" {
+				if err := e.Confirm(cmd.Context(), "Every key of "+req.GetClass()+req.GetLabel()+req.GetOwner()+" stops at once. The way back needs approval."); err != nil {
+					return err
+				}
+			}
+			req.RequestId = e.Flags.RequestID
+			err := e.Show(order(c, cmd.Context(), req))
+			if verb == "start" {
+				impact.Reach{Env: e, Client: c}.Lockdown(cmd.Context(), req, err)
+			}
+			return err
+		}),
+	}
+	c.Flags().StringVar(&req.Class, "class", "", "the keys of this class")
+	c.Flags().StringVar(&req.Label, "label", "", "the keys with this `name=value`; users=bob is every key that names bob")
+	c.Flags().StringVar(&req.Owner, "owner", "", "the keys that he owns now: bob, administrator/ada")
+	c.MarkFlagsOneRequired("class", "label", "owner")
+	c.MarkFlagsMutuallyExclusive("class", "label", "owner")
+	e.CompleteFlag(c, "class", cli.ClassNames)
+	cli.WhyFlag(c, &req.Reason, true)
+	if verb == "start" {
+		e.AsksFirst(c)
+	}
+	return c
+}
+
+// response takes the steps that package incident finds, and shows them.
+type response struct {
+	env      *cli.Env
+	client   *client.Client
+	key      *vaultpb.Key
+	reason   string
+	occurred *timestamppb.Timestamp
+	analyst  incident.Analyst
+	steps    []any
+	unknown  []string          // what could not be read, so the steps may be incomplete
+	twins    *vaultpb.KeyReply // the latest answer that named other keys with the same material
+}
+
+func incidentCommand(e *cli.Env) *cobra.Command {
+	var back impact.Trial
+	var reason, occurred string
+	c := keyArg(e, "incident", "A key may be stolen: see what used it; suspend, record, rotate, rewrap", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason}
+		if in.occurred, err = cli.ParseTime("occurred", occurred); err != nil {
+			return err
+		}
+		if e.Flags.RequestID != "" {
+			return cli.BadArgument("--request-id repeats one request, and this makes several", "")
+		}
+		return in.run(cmd.Context(), name, back)
+	})
+	c.Long = `Without --reason this changes nothing. It shows who used the key and where, who can use it, and the steps.
+
+With --reason it takes the steps, and asks before each: it suspends the key, records every version as compromised, and makes a new one. Answer no after the first if it is only a suspicion. With -o json the answer is the record for your files; the lifecycle log has each step. See conclave help stolen-key.`
+	c.Flags().StringVar(&reason, "reason", "", "what happened, for the log; it takes the steps")
+	c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "when it is believed to have happened, as RFC 3339 `time`; without it: now")
+	back.SinceFlag(c)
+	e.AsksFirst(c)
+	return c
+}
+
+// run suspends before it reads the logs, which may take long.
+func (in *response) run(ctx context.Context, name string, back impact.Trial) error {
+	reply, err := in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name, Twins: true})
+	if err != nil {
+		return err
+	}
+	in.key, in.twins = reply.GetKey(), reply
+	if warning := advice.Unrecognised(in.key, 0); warning != "" {
+		in.env.Say("%s", warning)
+	}
+	err = in.step(ctx, incident.Suspend(in.key), "Key "+name+" stops on every node; conclave key resume undoes it.",
+		in.change(ctx, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: in.reason}))
+	if err != nil {
+		return err
+	}
+	record := in.survey(ctx, back)
+	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
+	err = in.step(ctx, incident.Record(in.key), advice.Lasting(revoke), in.change(ctx, revoke))
+	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
+		what := "A new version of " + name + " takes over, for everybody who can use the key: deny the thief first."
+		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {
+			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
+		})
+	}
+	if err == nil && in.reason != "" { // also what an earlier run has ordered
+		err = in.await(ctx)
+	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
+		in.env.Say("warning: the latest change of %s is not yet in force on every node; conclave key get %[1]s shows when it is", name)
+	}
+	in.yours(ctx)
+	if record = record.With("steps", in.steps); len(in.twins.GetSamePrivateKey()) > 0 {
+		warnOfTwins(in.env, in.twins)
+		record = record.With("same_key", in.twins.GetSamePrivateKey())
+	}
+	if len(in.unknown) > 0 {
+		record = record.With("unknown", in.unknown)
+	}
+	if in.env.Structured() {
+		return errors.Join(err, in.env.Print(record))
+	}
+	columns := cli.ColumnsOf("step", "state", "command")
+	return errors.Join(err, in.env.ShowItems(cli.Object{{Name: "items", Value: record.Get("steps")}}, cli.Layout{Brief: columns, Wide: columns}))
+}
+
+// await waits until the steps are in force on every node, and notes that.
+func (in *response) await(ctx context.Context) error {
+	if err := awaitForce(ctx, in.client, in.key); err != nil {
+		in.env.Say("the steps are taken: conclave key get %s shows when they are in force. Another run with --reason would record the new version as compromised too", in.key.GetName())
+		return err
+	}
+	for _, step := range in.steps {
+		if state := &step.(cli.Object)[1]; state.Value == "pending" {
+			state.Value = "done"
+		}
+	}
+	return nil
+}
+
+// yours adds the steps that are left to a person, and says what could not be read.
+func (in *response) yours(ctx context.Context) {
+	rest := in.analyst.FollowUp(ctx, in.key)
+	for _, gap := range rest.Gaps {
+		in.env.Say("warning: the steps may be incomplete, because %s could not be read: %s", gap.What, cli.OneLine(gap.Err.Error()))
+		in.unknown = append(in.unknown, cli.OneLine(gap.String()))
+	}
+	ca.WarnOf(in.env, rest.Warnings)
+	for _, s := range rest.Steps {
+		in.steps = append(in.steps, cli.Object{{Name: "step", Value: s.GetStep()}, {Name: "state", Value: s.GetState()}, {Name: "command", Value: s.GetCommand()}})
+	}
+}
+
+// stepWait is how long a step that is committed waits for a lost node before the next one begins: a little more than a serving lease takes to run out.
+const stepWait = 5 * time.Second
+
+func (in *response) change(ctx context.Context, req *vaultpb.ChangeKeyRequest) func() (*vaultpb.KeyReply, error) {
+	return func() (*vaultpb.KeyReply, error) {
+		req.Name, req.RequestId = in.key.GetName(), warrant.NewRequestID(time.Now())
+		brief, cancel := context.WithTimeout(ctx, stepWait)
+		defer cancel()
+		reply, err := in.client.ChangeKey(brief, req)
+		if k := kind.Of(err); ctx.Err() == nil && (k == kind.Deadline || k == kind.Unavailable) { // it may not be committed yet
+			return in.client.ChangeKey(ctx, req)
+		}
+		return reply, err
+	}
+}
+
+// step does one thing if it is needed and there is a reason, and notes how it stands.
+func (in *response) step(ctx context.Context, s *vaultpb.IncidentStep, what string, do func() (*vaultpb.KeyReply, error)) error {
+	defer func() {
+		in.steps = append(in.steps, cli.Object{{Name: "step", Value: s.GetStep()}, {Name: "state", Value: s.GetState()}, {Name: "command", Value: s.GetCommand()}})
+	}()
+	if s.GetState() == incident.NotNeeded || in.reason == "" {
+		return nil
+	}
+	if err := in.env.Decide(ctx, what); err != nil {
+		return err
+	}
+	reply, err := do()
+	if kind.Of(err) == kind.KeyState && s.GetStep() == "suspend" { // nothing of it is in use
+		s.State = incident.NotNeeded
+		return nil
+	} else if kind.Of(err) == kind.BarrierPending { // a lost node may serve for a minute yet, or decrypt for a day: the next steps cannot wait for that
+		s.State = "pending"
+		reply, err = in.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: in.key.GetName()})
+		in.key = cmp.Or(reply.GetKey(), in.key)
+		return err
+	} else if err != nil {
+		return err
+	}
+	in.key, s.State = reply.GetKey(), "done"
+	if len(reply.GetSamePrivateKey()) > 0 {
+		in.twins = reply
+	}
+	return nil
+}
+
+// survey finds who used the key and who can, and shows it to a person at once. What the caller may not read is said, and stops nothing.
+func (in *response) survey(ctx context.Context, back impact.Trial) cli.Object {
+	name := in.key.GetName()
+	record := cli.Object{{Name: "key", Value: name}, {Name: "reason", Value: in.reason}, {Name: "time", Value: time.Now().UTC().Truncate(time.Second)}}
+	part := func(member, title string, table cli.Layout, reply proto.Message, err error) {
+		if err != nil {
+			in.env.Say("warning: %s is not known: %s", title, cli.OneLine(err.Error()))
+			in.unknown = append(in.unknown, title+": "+cli.OneLine(err.Error()))
+			return
+		}
+		items := cli.Message(reply.ProtoReflect()).Get("items")
+		if record = record.With(member, items); !in.env.Structured() {
+			rows, _ := cli.RowsOf(items)
+			_ = in.env.WriteText(strings.ToUpper(title[:1]) + title[1:] + ":\n" + in.env.Look().Table(table).Add(rows) + "\n") // the last table meets the same error
+		}
+	}
+	uses, err := back.Uses(ctx, in.env, in.client, &vaultpb.ReplayUsesRequest{Key: name})
+	part("uses", "who used it since "+cmp.Or(back.Since, impact.LastDays+" ago"), impact.UsedTable, uses, err)
+	if len(uses.GetUnanswered()) > 0 { // people keep the record, but not the warnings
+		record = record.With("uses_missing", cli.Message(uses.ProtoReflect()).Get("unanswered"))
+	}
+	holders, err := in.analyst.Holders(ctx, in.key)
+	part("can", "who can "+incident.MainAction(in.key), impact.HolderTable, holders, err)
+	return record
+}

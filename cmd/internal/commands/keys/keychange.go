@@ -1,0 +1,121 @@
+package keys
+
+import (
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// change is one command that changes a key's state.
+type change struct {
+	use, short string
+	action     vaultpb.KeyAction
+	reason     bool // must be given: whoever reads the log later needs it
+	restricts  bool // when it is acknowledged, no node does any more what it forbids
+}
+
+var changes = []change{
+	{"activate", "Make a pre-active version active before its date", vaultpb.KeyAction_KEY_ACTION_ACTIVATE, false, false},
+	{"suspend", "Stop its use for now; resume undoes it", vaultpb.KeyAction_KEY_ACTION_SUSPEND, true, true},
+	{"resume", "Undo the latest suspension; with --version, that of one version", vaultpb.KeyAction_KEY_ACTION_RESUME, true, false},
+	{"deactivate", "End signing and encrypting for good; it still verifies and decrypts", vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, true, true},
+	{"compromise", "The same as revoke --reason key-compromise", vaultpb.KeyAction_KEY_ACTION_COMPROMISE, true, true},
+	{"revoke", "End its use for good; with --reason key-compromise when others may know it", vaultpb.KeyAction_KEY_ACTION_REVOKE, true, true},
+	{"destroy", "Schedule its destruction, public half included (key public prints it)", vaultpb.KeyAction_KEY_ACTION_DESTROY, false, true},
+	{"cancel-destroy", "Cancel a scheduled destruction; the key is again what it was before: suspended, deactivated or compromised", vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY, false, false},
+}
+
+func keyChanges(e *cli.Env) []*cobra.Command {
+	var all []*cobra.Command
+	for _, c := range changes {
+		all = append(all, keyChange(e, c))
+	}
+	return all
+}
+
+func keyChange(e *cli.Env, ch change) *cobra.Command {
+	req := &vaultpb.ChangeKeyRequest{Action: ch.action}
+	var occurred string
+	c := keyArg(e, ch.use, ch.short, func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		if req.OccurredAt, err = cli.ParseTime("occurred", occurred); err != nil {
+			return err
+		}
+		if after := cmd.Flags().Lookup("after"); after != nil && after.Changed && req.GetAfter() == nil { // not given: the class decides
+			return cli.BadArgument("--after must be longer than zero: destruction is never immediate", "")
+		}
+		req.Name, req.RequestId = name, e.Flags.RequestID
+		if ch.reason && req.Reason == "" {
+			return cli.BadArgument("--reason is empty; whoever reads the log later needs it", "")
+		}
+		if what, err := advice.WhatStops(cmd.Context(), c, req); err != nil {
+			return err
+		} else {
+			for line := range strings.Lines(what) {
+				e.Say("%s", strings.TrimSpace(line))
+			}
+		}
+		if what, err := advice.EndsRevoking(cmd.Context(), c, req); err != nil {
+			return err
+		} else if what != "" {
+			if err := e.Decide(cmd.Context(), what); err != nil {
+				return err
+			}
+		}
+		if what := advice.Lasting(req); what != "" {
+			impact.SayUsers(cmd.Context(), e, c, impact.Trial{}, 2*time.Second, &vaultpb.ReplayUsesRequest{Key: name}, "were made with this key")
+			if err := e.Confirm(cmd.Context(), what); err != nil {
+				return err
+			}
+		}
+		reply, err := c.ChangeKey(cmd.Context(), req)
+		if ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
+			e.Say("warning: this request was done before, and the key has been resumed since; to suspend it again, leave --request-id out")
+		} else if err == nil && ch.restricts && !e.Structured() {
+			e.Say("in force on every node")
+		}
+		warnOfTwins(e, reply)
+		return e.Show(reply, err)
+	})
+	versionFlag(e, c, &req.Version, "only this version; without it the whole key")
+	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	if ch.reason {
+		cli.Required(c, "reason")
+	}
+	if advice.Lasting(req) != "" {
+		e.AsksFirst(c)
+	}
+	switch ch.action {
+	case vaultpb.KeyAction_KEY_ACTION_SUSPEND: // what cloud services call it
+		c.Aliases = []string{"disable"}
+	case vaultpb.KeyAction_KEY_ACTION_RESUME:
+		c.Aliases = []string{"enable"}
+	case vaultpb.KeyAction_KEY_ACTION_REVOKE:
+		c.Flags().Lookup("reason").Usage = "`CODE` or \"CODE: words\"; codes: " + strings.Join(fsm.RevocationCodes(), ", ")
+		cli.Complete(c, "reason", fsm.RevocationCodes()...)
+		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "of a compromise: when it is believed to have happened, as RFC 3339 `time`; without it: now")
+	case vaultpb.KeyAction_KEY_ACTION_COMPROMISE:
+		c.Hidden = true // the former name
+		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "when it is believed to have happened, as RFC 3339 `time`; without it: now")
+	case vaultpb.KeyAction_KEY_ACTION_DESTROY:
+		c.SuggestFor = []string{"delete", "remove", "rm"}
+		c.Flags().Var(cli.Period{Into: &req.After}, "after", "how long it stays scheduled, for example 7d; without it the minimum of its class")
+	}
+	return c
+}
+
+func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {
+	if same := reply.GetSamePrivateKey(); len(same) > 0 {
+		e.Say("warning: the same key is here as %s, too, and is not recorded as compromised there: report that as well (conclave incident)", strings.Join(same, ", "))
+	}
+	for _, v := range reply.GetStolenTwins() {
+		e.Say("warning: version %d is the same as a key that is recorded as compromised, so it protects nothing any more; report it too: conclave incident %s", v, reply.GetKey().GetName())
+	}
+}

@@ -1,0 +1,184 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func keyUpdate(e *cli.Env) *cobra.Command {
+	req := &vaultpb.UpdateKeyRequest{}
+	plan := &planFlags{}
+	var unlink []string
+	var owner string
+	var users userChange
+	c := keyArg(e, "update", "Change labels, words, links, owner and planned dates of a key", func(cmd *cobra.Command, c *client.Client, name string) (err error) {
+		if req.SetLabels, err = cli.SplitPairs("label", plan.labels); err != nil {
+			return err
+		}
+		if req.RemoveLinks, err = splitLinks("remove-link", unlink); err != nil {
+			return err
+		}
+		if err = plan.update(cmd, req); err != nil {
+			return err
+		}
+		if cmd.Flags().Changed("if-revision") && req.GetRevision() == 0 {
+			return cli.BadArgument("no key has revision 0", "conclave key get "+name+" --field revision")
+		}
+		if cmd.Flags().Changed("owner") {
+			req.Owner = &owner
+		}
+		req.Name, req.RequestId = name, e.Flags.RequestID
+		var reply *vaultpb.KeyReply
+		if len(users.add)+len(users.remove) > 0 {
+			reply, err = users.update(cmd.Context(), e, c, req)
+		} else {
+			warnOfStrangers(e, cmd.Context(), c, req.GetSetLabels())
+			reply, err = c.UpdateKey(cmd.Context(), req)
+		}
+		if req.GetDeactivateAt() != nil {
+			ca.WarnOfPlannedEnd(cmd.Context(), e, c, reply.GetKey())
+		}
+		return showUpdated(e, reply, err)
+	})
+	plan.add(c)
+	s := c.Flags()
+	listflag.Var(s, &users.add, "add-user", "`name` of a user who may use it from now on, besides the others; repeatable")
+	listflag.Var(s, &users.remove, "remove-user", "`name` of a user who may use it no more; repeatable")
+	listflag.LinesVar(s, &plan.labels, "label", "`name=value`, repeatable: add or replace this label; users=a,b replaces all users")
+	listflag.LinesVar(s, &req.RemoveLabels, "remove-label", "`name` of a label, repeatable")
+	listflag.LinesVar(s, &unlink, "remove-link", "`kind=target`, repeatable")
+	s.StringVar(&owner, "owner", "", "who answers for it, for example bob or administrator/ada")
+	versionFlag(e, c, &req.Version, "of the dates; 0: the primary one")
+	s.BoolVar(&req.NeverExportable, "never-exportable", false, "forbid every export of the key from now on; it cannot be taken back")
+	s.Uint64Var(&req.Revision, "if-revision", 0, "only if the key is still at this revision (key get shows it)")
+	e.CompleteFlag(c, "add-user", cli.UserNames)
+	e.CompleteFlag(c, "remove-user", cli.UsersOfKey)
+	return c
+}
+
+// showUpdated says first who was taken from the key and may use it all the same.
+func showUpdated(e *cli.Env, reply *vaultpb.KeyReply, err error) error {
+	warnStillAdmitted(e, reply.GetKey().GetName(), reply.GetStillAdmitted())
+	return e.Show(reply, err)
+}
+
+func warnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) {
+	for _, a := range still {
+		who, through, try := a.GetUser(), "as "+a.GetThrough(), "conclave key update "+name+" --remove-user "+a.GetThrough()
+		group := strings.HasPrefix(who, "@")
+		switch {
+		case strings.HasPrefix(a.GetThrough(), "administrator/"):
+			try = "conclave pki revoke --role administrator --name " + who
+		case strings.HasPrefix(a.GetThrough(), "grant "):
+			through, try = "by "+a.GetThrough(), "conclave grants remove "+strings.TrimPrefix(a.GetThrough(), "grant ")
+		case strings.HasPrefix(a.GetThrough(), "@"):
+			try += ", with --add-user for those of the group who are to keep it"
+		}
+		switch {
+		case who == "":
+			who = "everybody"
+		case group && a.GetSome():
+			who = "some of " + who
+		case a.GetSome() && strings.HasPrefix(through, "by "):
+			through += ", where its conditions hold"
+		case a.GetSome():
+			through = "if it is in " + a.GetThrough()
+		}
+		e.Say("warning: %s may still use key %s %s; to end that: %s", who, name, through, try)
+	}
+}
+
+// userChange gives a key to further users, or takes it from some, and leaves it to the others.
+type userChange struct{ add, remove []string }
+
+// removes reports whether --remove-user names a user, in any spelling.
+func (u userChange) removes(user string) bool {
+	return slices.ContainsFunc(u.remove, func(name string) bool { return fsm.ShortName(name).Alike(fsm.ShortName(user)) })
+}
+
+// update changes the list as it was read, and reads it again if somebody else was faster.
+func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.UpdateKeyRequest) (*vaultpb.KeyReply, error) {
+	if req.GetRequestId() != "" {
+		return nil, cli.BadArgument("--request-id repeats one request, and --add-user and --remove-user make another of what the key is now", "--label users=NAME,NAME --if-revision N with that --request-id")
+	}
+	if slices.ContainsFunc(req.GetSetLabels(), func(l *vaultpb.Label) bool { return l.GetName() == fsm.UsersLabel }) || slices.Contains(req.GetRemoveLabels(), fsm.UsersLabel) {
+		return nil, cli.BadArgument("the label users replaces all users, so --add-user and --remove-user do not go with it", "")
+	}
+	if i := slices.IndexFunc(u.add, u.removes); i >= 0 {
+		return nil, cli.BadArgument(u.add[i]+" is named with --add-user and with --remove-user", "one of them")
+	}
+	labels, revision := req.GetSetLabels(), req.GetRevision()
+	for tries := 1; ; tries++ {
+		reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()})
+		if err != nil {
+			return nil, err
+		}
+		users := cli.UsersOf(reply.GetKey())
+		for _, name := range u.remove {
+			if !slices.ContainsFunc(users, userChange{remove: []string{name}}.removes) {
+				return nil, cli.BadArgument(fmt.Sprintf("%s is no user of key %s; there are: %s", name, req.GetName(), cmp.Or(strings.Join(users, ", "), "none")), "")
+			}
+		}
+		users = slices.DeleteFunc(users, u.removes)
+		for _, name := range u.add {
+			if !slices.Contains(users, name) {
+				users = append(users, name)
+			}
+		}
+		list := &vaultpb.Label{Name: fsm.UsersLabel, Value: strings.Join(users, ",")}
+		req.SetLabels, req.Revision = append(slices.Clip(labels), list), cmp.Or(revision, reply.GetKey().GetRevision())
+		if tries == 1 {
+			warnOfStrangers(e, ctx, c, []*vaultpb.Label{{Name: fsm.UsersLabel, Value: strings.Join(u.add, ",")}})
+		}
+		changed, err := c.UpdateKey(ctx, req)
+		if kind.Of(err) == kind.Conflict && revision == 0 && tries < maxTries {
+			continue
+		}
+		if id := kind.Metadata(err)[client.MetaRequestID]; id != "" { // made again, it would be another request
+			err = kind.New(kind.Of(err), err.Error(), map[string]string{kind.MetaTry: fmt.Sprintf(
+				"the same command with --label users=%s --if-revision %d --request-id %s in place of --add-user and --remove-user", list.GetValue(), req.GetRevision(), id)})
+		}
+		if err == nil && len(u.remove) > 0 {
+			removed := slices.DeleteFunc(cli.UsersOf(reply.GetKey()), func(user string) bool { return !u.removes(user) })
+			e.Say("removed %s", impact.Amount(len(removed), "user", "users"))
+		}
+		return changed, err
+	}
+}
+
+// maxTries is how often a key is read again that others change at the same time.
+const maxTries = 20
+
+// warnOfStrangers says which names in the label users are nobody's: AUTHORITY/NAME of an authority that is not trusted.
+func warnOfStrangers(e *cli.Env, ctx context.Context, c *client.Client, labels []*vaultpb.Label) {
+	var trusted *vaultpb.ListTrustedReply
+	for _, name := range cli.UsersOf(&vaultpb.Key{Labels: labels}) {
+		authority, own, foreign := strings.Cut(strings.TrimPrefix(string(fsm.ShortName(name)), "@"), "/")
+		if !foreign {
+			continue
+		}
+		if trusted == nil {
+			var err error
+			if trusted, err = c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}); err != nil {
+				return // who may change keys may see them; the change itself says what is wrong
+			}
+		}
+		if !slices.ContainsFunc(trusted.GetItems(), func(a *vaultpb.ForeignAuthority) bool { return a.GetName() == authority }) {
+			e.Say("warning: no authority %q is trusted, so %s gives nobody access; a user of this cluster is named as in the certificate: %s", authority, name, own)
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package ops
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"os/user"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/agent"
+	"github.com/conclave-vault/conclave/transport/api"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func agentCommand(e *cli.Env) *cobra.Command {
+	var socket, group string
+	var noRenew bool
+	c := &cobra.Command{
+		Use: "agent", Short: "Offer the API on a unix socket, to programs that have no credential", Args: cobra.NoArgs,
+		Long: `Calls the cluster with your token or certificate, and renews that in time. Programs on this machine call the socket, by REST or gRPC, without TLS.
+Whoever can open the socket acts as you, but cannot make, renew or revoke credentials. The agent stays in the foreground.`,
+		Example: "  conclave agent --token-file shop.token --socket /run/shop/conclave.sock",
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			brief, cancel := context.WithTimeout(cmd.Context(), 3*time.Second) // without a quorum it may still have to decrypt
+			_, err := c.ListClasses(brief, &vaultpb.ListClassesRequest{})      // which everybody may
+			cancel()
+			if kind.Of(err) == kind.Unauthenticated {
+				return err
+			} else if err != nil {
+				e.Say("warning: the cluster does not answer yet: %v", err)
+			}
+			l, err := listenUnix(socket, group)
+			if err != nil {
+				return cli.BadArgument("--socket: "+err.Error(), "")
+			}
+			e.Say("conclave agent: ready at %s", socket)
+			g, ctx := errgroup.WithContext(cmd.Context())
+			cmd.SetContext(ctx)
+			g.Go(func() error { return agent.Serve(ctx, l, c, api.Relayed) })
+			if !noRenew {
+				KeepRenewing(e, cmd, c)
+			}
+			return g.Wait()
+		}),
+	}
+	c.Flags().StringVar(&socket, "socket", "", "`path` of the socket; only you can open it")
+	c.Flags().StringVar(&group, "group", "", "this group can open the socket, too")
+	c.Flags().BoolVar(&noRenew, "no-renew", false, "something else renews the credential, as with a company's certificates; new files are still taken up")
+	cli.Required(c, "socket")
+	return c
+}
+
+// listenUnix makes a socket that at no moment others can open. It replaces the socket of an agent that was killed, and nothing else.
+func listenUnix(path, group string) (net.Listener, error) {
+	if path == "" || path[0] == '@' { // an abstract socket has no permissions
+		return nil, errors.New("give the path of a file")
+	}
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+		if conn, err := net.Dial("unix", path); err == nil {
+			_ = conn.Close()
+		} else if errors.Is(err, syscall.ECONNREFUSED) {
+			_ = os.Remove(path) // if it stays, Listen says so
+		}
+	}
+	was := syscall.Umask(0o177)
+	l, err := net.Listen("unix", path)
+	syscall.Umask(was)
+	if err != nil || group == "" {
+		return l, err
+	}
+	if named, err := user.LookupGroup(group); err == nil {
+		group = named.Gid
+	}
+	gid, err := strconv.ParseUint(group, 10, 31)
+	if err != nil {
+		err = fmt.Errorf("there is no group %q", group)
+	} else if err = os.Chown(path, -1, int(gid)); err == nil {
+		err = os.Chmod(path, 0o660)
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+// KeepRenewing renews the credential when about a third of its time is over, so the cluster may be away for half of it. It returns when the command ends.
+func KeepRenewing(e *cli.Env, cmd *cobra.Command, c *client.Client) {
+	for told := ""; ; {
+		life, err := renewOwn(e, cmd, c)
+		if err == nil {
+			told = ""
+		} else if err.Error() != told && cmd.Context().Err() == nil {
+			told = err.Error()
+			e.Say("warning: the credential is not renewed; trying again: %s", told)
+		}
+		select {
+		case <-time.After(min(max(life/12, 5*time.Second), time.Hour)):
+		case <-cmd.Context().Done():
+			return
+		}
+	}
+}
+
+// renewOwn renews the caller's token or certificate if that is due, and returns how long it lasts each time.
+func renewOwn(e *cli.Env, cmd *cobra.Command, c *client.Client) (life time.Duration, err error) {
+	cfg, err := e.Config()
+	if err != nil {
+		return 0, err
+	}
+	if cfg.APIToken != "" {
+		return RenewToken(cmd.Context(), e, c)
+	}
+	leaf, err := cli.LeafOf(cfg.Certificate)
+	if err != nil {
+		return 0, err
+	}
+	life = warrant.LifeOf(leaf.NotBefore, leaf.NotAfter)
+	quiet := *e
+	quiet.Deps.Stdout = io.Discard
+	return life, renew(&quiet, cmd, renewal{within: durationpb.New(life * 2 / 3)})
+}
+
+func RenewToken(ctx context.Context, e *cli.Env, c *client.Client) (time.Duration, error) {
+	reply, err := c.RenewToken(ctx, &vaultpb.RenewTokenRequest{})
+	if err != nil {
+		return 0, err
+	}
+	warnOfLastTerm(e, reply.GetToken())
+	authority, err := c.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
+	if err == nil {
+		refreshCA(e, CertificatePEM(authority.GetCertificate()))
+	}
+	return reply.GetToken().GetTtl().AsDuration(), err
+}

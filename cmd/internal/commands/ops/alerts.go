@@ -1,0 +1,69 @@
+package ops
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+func alertsCommand(e *cli.Env) *cobra.Command {
+	var critical bool
+	c := &cobra.Command{
+		Use: "alerts", Short: "Show what needs attention, and what to do", Args: cobra.NoArgs,
+		Long: `Show the alerts of all nodes that you may see: what is wrong, why it matters, and the next command. It works while the cluster is sealed or has no quorum. See: conclave help alerts.
+
+Exit codes: 0 there is no alert, 11 there are some, 6 no node answers. Notices are listed, but do not change the exit code.`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, notices, err := advice.Status(cmd.Context(), c)
+			if err != nil {
+				return err
+			}
+			reply.Alerts = slices.DeleteFunc(reply.Alerts, func(a *vaultpb.Alert) bool { return critical && a.GetSeverity() != "critical" })
+			if critical {
+				notices = nil
+			}
+			var texts []string
+			if len(reply.GetAlerts()) == 0 {
+				texts = []string{"no alerts\n"}
+			}
+			for _, a := range slices.Concat(reply.GetAlerts(), notices) {
+				head := a.GetSeverity() + ": " + a.GetName()
+				if a.GetNode() != "" {
+					head += ", node " + a.GetNode()
+				}
+				if a.GetSince() != nil {
+					head += ", since " + a.GetSince().AsTime().Format("2006-01-02 15:04 MST")
+				}
+				texts = append(texts, fmt.Sprintf("%s\n  what: %s\n  why:  %s\n  next: %s\n", quote.Line(head), quote.Line(a.GetWhat()), quote.Line(a.GetWhy()), quote.Line(a.GetNext())))
+			}
+			listed := cli.Message((&vaultpb.StatusReply{Alerts: notices}).ProtoReflect()).Get("alerts")
+			err = e.PrintText(cli.Object{{Name: "alerts", Value: cli.Message(reply.ProtoReflect()).Get("alerts")}, {Name: "notices", Value: listed}}, strings.Join(texts, "\n"))
+			if err == nil && len(reply.GetAlerts()) > 0 {
+				return cli.ErrAlerts
+			}
+			return err
+		}),
+	}
+	c.Flags().BoolVar(&critical, "critical", false, "only those for which somebody should be woken")
+	return c
+}
+
+// alertsLine is for the status; empty if there is no alert.
+func alertsLine(alerts []*vaultpb.Alert) string {
+	if len(alerts) == 0 {
+		return ""
+	}
+	var names []string
+	for _, a := range alerts {
+		names = append(names, quote.Line(a.GetName()))
+	}
+	return "alerts: " + strings.Join(slices.Compact(names), ", ") + "; see: conclave alerts"
+}

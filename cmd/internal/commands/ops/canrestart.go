@@ -1,0 +1,31 @@
+package ops
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func nodeCanRestart(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "can-restart NODE", Short: "Check that a node can restart without an outage or custodians", Args: cobra.ExactArgs(1),
+		Long: `Check that the cluster keeps its quorum without the node, that the other nodes will unseal it again,
+and that it does not hold the only restart key of a node that is down.
+The answer is true for this moment and reserves nothing, so restart one node at a time. See: conclave help upgrade.
+
+Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no node answers, 7 a node would stay sealed.`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			if err != nil {
+				return err
+			}
+			if err := advice.CanRestart(reply, args[0]); err != nil {
+				return err
+			}
+			return e.PrintText(cli.Object{{Name: "node", Value: args[0]}, {Name: "can_restart", Value: true}}, "node "+args[0]+" can restart now\n")
+		}),
+	}
+}

@@ -1,0 +1,388 @@
+package ops
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+func statusCommand(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the cluster and its nodes", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, raised, err := advice.Status(cmd.Context(), c)
+			if err != nil {
+				return err
+			}
+			noticed := append(advice.Notices(reply), advice.NoticeLines(raised)...)
+			warnings := advice.Warnings(reply, time.Now())
+			for _, w := range warnings {
+				e.Say("warning: %s", w)
+			}
+			if e.Structured() {
+				o, err := cli.DocumentOf(reply)
+				if err != nil {
+					return err
+				}
+				list := []any{} // as in every document
+				for _, w := range warnings {
+					list = append(list, w)
+				}
+				notices := []any{}
+				for _, notice := range noticed {
+					notices = append(notices, notice)
+				}
+				return e.Print(o.With("raisable_to", advice.RaisableTo(reply)).With("notices", notices).With("warnings", list))
+			}
+			for _, notice := range noticed {
+				e.Say("%s", notice)
+			}
+			if line := alertsLine(reply.GetAlerts()); line != "" {
+				e.Say("%s", line)
+			}
+			if age := advice.BackupAge(reply.GetNodes(), time.Now()); age != "" {
+				e.Say("%s", age)
+			}
+			return e.Print(reply)
+		}),
+	}
+}
+
+func sealCommand(e *cli.Env) *cobra.Command {
+	req := &vaultpb.SealRequest{}
+	c := &cobra.Command{
+		Use: "seal", Short: "Seal every node: no key is used until custodians unseal", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if err := e.Confirm(cmd.Context(), "Every node of the cluster at "+strings.Join(e.Addresses(), ", ")+" stops using its keys, until custodians unseal it."); err != nil {
+				return err
+			}
+			req.RequestId = e.Flags.RequestID
+			reply, err := c.Seal(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			e.Say("the cluster is sealed; custodians open it with: conclave ceremony unseal --identity FILE")
+			if !e.Structured() {
+				return nil
+			}
+			return e.Print(reply)
+		}),
+	}
+	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	e.AsksFirst(c)
+	return c
+}
+
+func nodeCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "node", Short: "Nodes: list, admit, drain, remove"}
+	c.AddCommand(nodeToken(e), nodeList(e), nodeCanRestart(e))
+	for _, o := range nodeOrders {
+		c.AddCommand(nodeChange(e, o))
+	}
+	return c
+}
+
+func nodeList(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the nodes of the cluster", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.ListNodes(cmd.Context(), &vaultpb.ListNodesRequest{})
+			if err != nil {
+				return err
+			}
+			now, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{}) // which asks the nodes; the list only knows what was ordered of them
+			if err != nil {
+				return err
+			}
+			for _, n := range reply.GetItems() {
+				if i := slices.IndexFunc(now.GetNodes(), func(s *vaultpb.NodeStatus) bool { return s.GetId() == n.GetId() }); i >= 0 {
+					n.Standing = now.GetNodes()[i].GetStanding()
+				}
+			}
+			convened := len(reply.GetRosterGone()) > 0 || slices.ContainsFunc(reply.GetItems(), (*vaultpb.Node).GetInRoster)
+			for _, remark := range advice.RosterRemarks(reply.GetItems(), reply.GetRosterGone(), convened) {
+				e.Say("%s", remark)
+			}
+			return e.ShowItems(cli.Object{{Name: "items", Value: cli.Message(reply.ProtoReflect()).Get("items")}, {Name: "next_page_token", Value: ""}},
+				cli.Layout{
+					Brief: []cli.Column{cli.As("node", "id"), cli.As("address", "addr"), cli.At("datacenter"), cli.At("standing"), cli.At("voter"), cli.As("roster", "in_roster"), cli.As("joined", "joined_at")},
+					Wide:  cli.ColumnsOf("id", "addr", "cluster_addr", "datacenter", "hsm", "voter", "in_roster", "standing", "gossip", "joined_at", "fingerprint"),
+				})
+		}),
+	}
+}
+
+func nodeToken(e *cli.Env) *cobra.Command {
+	var out string
+	req := &vaultpb.CreateJoinTokenRequest{}
+	c := &cobra.Command{
+		Use: "token NAME", Short: "Make a token with which the named node can join once", Args: cobra.MaximumNArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if req.GetNode() == "" && len(args) == 1 {
+				req.Node = args[0]
+			} else if req.GetNode() == "" || len(args) == 1 {
+				return cli.BadArgument("exactly one node name is needed", "conclave node token NAME")
+			}
+			if out != "" { // before a token is made that nobody would see
+				if err := cli.NotWritten(out, wholefile.Vacant(out)); err != nil {
+					return err
+				}
+			}
+			req.RequestId = e.Flags.RequestID
+			reply, err := c.CreateJoinToken(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			return handOver(e, cmd, reply, out)
+		}),
+	}
+	c.Flags().StringVar(&req.Node, "node", "", "name of the node, as an alternative to the argument")
+	c.Flags().BoolVar(&req.Witness, "witness", false, "for a witness, whose configuration has witness: true")
+	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "how long it can be used; without it 15 minutes, at most 24h")
+	c.Flags().StringVar(&out, "out", "", "write it to this new `file`, for its owner alone, and not to stdout")
+	return c
+}
+
+// handOver gives the token to a file or to stdout, never both.
+func handOver(e *cli.Env, cmd *cobra.Command, reply *vaultpb.CreateJoinTokenReply, out string) error {
+	o := cli.Message(reply.ProtoReflect())
+	if out != "" {
+		if err := cli.CreateFile(cmd.Context(), out, []byte(reply.GetToken()+"\n"), 0o600); err != nil {
+			return err
+		}
+		o = o.Without("token").With("out", out)
+		e.Say("token written to %s", out)
+	}
+	e.Say("node %s can join with it once, until %s", reply.GetNode(), cli.FormatDate(reply.GetExpiresAt().AsTime()))
+	switch {
+	case e.Structured():
+		return e.Print(o)
+	case out == "":
+		return e.WriteText(reply.GetToken() + "\n")
+	}
+	return nil
+}
+
+// nodeOrder is a command about a node by its name.
+type nodeOrder struct {
+	use, short, long string
+	action           vaultpb.NodeAction
+	done             string // what is said when it is in force
+	reason           bool   // whether it takes one
+	ask              string // what is confirmed on a terminal; empty: nothing
+}
+
+var nodeOrders = []nodeOrder{
+	{
+		use: "drain", short: "Take a node out of service: it uses no key any more",
+		long: "When this returns, the node uses no key any more, even if it is paused or cut off: if it cannot be reached, the command waits until its lease " +
+			"has run out. The node still replicates and votes. Undo it with: conclave node undrain",
+		action: vaultpb.NodeAction_NODE_ACTION_DRAIN, reason: true,
+		done: "node %s uses no key any more; undo it with: conclave node undrain %[1]s",
+	}, {
+		use: "undrain", short: "Take a drained node back into service", action: vaultpb.NodeAction_NODE_ACTION_UNDRAIN,
+		done: "node %s serves again as soon as it holds a lease: conclave status",
+	}, {
+		use: "remove", short: "Drain a node and remove it from the cluster",
+		long: "When this returns, the node uses no key, has no vote and is no member. A node that is lost for good is removed in the same way. This cannot be undone: " +
+			"the node can only join again as a new machine (conclave help machine-replaced).\n\n" +
+			"While a key is being destroyed, every node must confirm that it erased it. So start the node and wait; or, if it is lost for good, use --without-receipts: " +
+			"the key's record then says that it was destroyed except on that node.\n\n" +
+			"More than half of the nodes in the custodians' roster must stay. If they would not, custodians first sign a roster without the node (conclave ceremony roster " +
+			"--leave-out). --stolen waits for neither, and tells you what a thief of the machine may know.",
+		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,
+		ask:  "Node %s leaves the cluster, for good: it can only join again as a new machine.",
+		done: "node %s is no member any more; its data directory can be erased, when its usage log (usage/) is kept elsewhere",
+	},
+}
+
+func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
+	req := &vaultpb.ChangeNodeRequest{Action: o.action}
+	c := cli.NameArg(e, cli.NodeNames, o.use, o.short, func(cmd *cobra.Command, c *client.Client, name string) error {
+		if o.ask != "" {
+			question := fmt.Sprintf(o.ask, name)
+			if s, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{}); err == nil { // if not, the order itself says more
+				question += waitsFor(s.GetNodes(), name)
+			}
+			if req.GetStolen() && !req.GetKeepTokens() {
+				question += " " + tokensEnd
+			}
+			if err := e.Confirm(cmd.Context(), question); err != nil {
+				return err
+			}
+		}
+		req.Node, req.RequestId = name, e.Flags.RequestID
+		reply, err := c.ChangeNode(cmd.Context(), req)
+		if req.GetStolen() && (err == nil || kind.Of(err) == kind.BarrierPending) {
+			tellTheft(cmd.Context(), e, c, name)
+			if !req.GetKeepTokens() {
+				e.Say(tokensEnd)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if !req.GetStolen() { // whose disk nobody here can erase
+			e.Say(o.done, reply.GetNode())
+		}
+		if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
+			tellLack(cmd.Context(), e, c)
+		}
+		return e.Print(reply)
+	})
+	c.Long = o.long
+	if o.reason {
+		c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	}
+	if o.ask != "" {
+		e.AsksFirst(c)
+	}
+	if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
+		c.Flags().BoolVar(&req.Stolen, "stolen", false, "somebody else may have the machine: remove it at once; needs --reason")
+		c.Flags().BoolVar(&req.KeepTokens, "keep-tokens", false, "with --stolen: revoke no API token, because the machine was off and the thief has read no requests")
+		c.Flags().BoolVar(&req.WithoutReceipts, "without-receipts", false, "also if it owes the receipts of destructions, because it is lost for good; needs --reason")
+	}
+	return c
+}
+
+// waitsFor says of a node that is to leave if it cannot until others are back: a majority of those that stay has to agree.
+func waitsFor(nodes []*vaultpb.NodeStatus, name string) string {
+	stay, away := 0, []string{}
+	for _, n := range nodes {
+		if !n.GetVoter() || n.GetId() == name {
+			continue
+		}
+		if stay++; n.GetError() != "" {
+			away = append(away, n.GetId())
+		}
+	}
+	if len(away) == 0 || stay-len(away) > stay/2 {
+		return ""
+	}
+	return fmt.Sprintf(" It uses no key from now on, but leaves only when more than half of the others answer, and %s does not: bring that back first, or remove it instead if it is lost.", strings.Join(away, ", "))
+}
+
+// tellLack says what a cluster may lack since a node left.
+func tellLack(ctx context.Context, e *cli.Env, c *client.Client) {
+	s, err := c.Status(ctx, &vaultpb.StatusRequest{})
+	if err != nil || s.GetDev() {
+		return
+	}
+	voters, saves := 0, false
+	for _, n := range s.GetNodes() {
+		if n.GetVoter() {
+			voters++
+		}
+		saves = saves || n.GetBackup() != nil
+	}
+	if voters == 2 {
+		e.Say("warning: two nodes are left, and if one of them stops, so does the cluster: let another one join (conclave node token)")
+	}
+	if !saves {
+		e.Say("warning: no node saves backups by itself; see conclave help backup")
+	}
+}
+
+const tokensEnd = "API tokens are revoked too, unless they are bound to a client's key: their programs need new ones (conclave token list)."
+
+// theftNames is how many keys are named to who has to rotate them all.
+const theftNames = 20
+
+// tellTheft says what whoever has a machine may know, and what is to be done about it.
+func tellTheft(ctx context.Context, e *cli.Env, c *client.Client, node string) {
+	for _, line := range []string{
+		"Whoever has the machine of node " + node + " may know:",
+		"  - from its disk alone: the names and addresses of the nodes",
+		"  - with its token and PIN too: the names and states of all keys, the keys themselves, encrypted, its logs, and the key of the cluster's gossip",
+		"  - if it was unsealed when it was taken: the master; and every key could be used there until the node was removed",
+		"It may also have had certificates made, by which another machine passes for a node. The cluster makes another authority by itself, while it is unsealed.",
+		"Bring its certificate to every client, and remove the old one: conclave pki authority --out ca.crt",
+		"The master must be rotated, and so must every key that could be used (conclave key rotate NAME):",
+	} {
+		e.Say("%s", line)
+	}
+	keys, err := c.ListKeys(ctx, &vaultpb.ListKeysRequest{PageSize: theftNames})
+	if err != nil {
+		e.Say("  they cannot be listed now (%v); try: conclave key list", err)
+		return
+	}
+	var names []string
+	for _, k := range keys.GetItems() {
+		names = append(names, k.GetName())
+	}
+	switch {
+	case len(names) == 0:
+		names = []string{"there are none"}
+	case keys.GetNextPageToken() != "":
+		names = append(names, fmt.Sprintf("and more than these %d: conclave key list", theftNames))
+	}
+	e.Say("  %s", strings.Join(names, ", "))
+}
+
+func clockCommand(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ConfirmClockRequest{}
+	confirm := &cobra.Command{
+		Use: "confirm", Short: "Confirm that the nodes' clocks are right", Args: cobra.NoArgs,
+		Long: `Confirm that the nodes' clocks are right, after all of them have jumped, or after the whole cluster was off for more than a day.
+
+Until then the cluster does nothing that is scheduled, because a wrong clock could destroy keys years too early (conclave status says so). If the clocks are wrong, set them instead, and the cluster goes on by itself. The clock of this machine must be right too.`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			now := time.Now()
+			if err := e.Confirm(cmd.Context(), "You say that it is "+now.UTC().Format(time.RFC1123)+". Whatever is due by then happens at once: keys are deactivated and destroyed."); err != nil {
+				return err
+			}
+			req.RequestId, req.Time = e.Flags.RequestID, timestamppb.New(now)
+			return e.Show(c.ConfirmClock(cmd.Context(), req))
+		}),
+	}
+	confirm.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	e.AsksFirst(confirm)
+	c := &cobra.Command{Use: "clock", Short: "Confirm the time, after the clocks of all nodes have jumped"}
+	c.AddCommand(confirm)
+	return c
+}
+
+// actionsCommand prints the table that the cluster decides by; it needs no cluster.
+func actionsCommand(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "actions", Short: "Show everything that can be done, and who may do it", Args: cobra.NoArgs,
+		Long: `Show everything that can be done, and who may do it. The names are those of the lifecycle log and the usage logs.
+
+  MAY        who may do it; -: it follows from something else
+  DOES       what it does (-o wide, and what follows)
+  RESTRICTS  it can take a right away, and returns when that is in force everywhere
+  SEALED     it works in a sealed cluster
+  APPROVAL   by what name a class demands approval of it`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var all []any
+			for d := range fsm.Deeds() {
+				all = append(all, cli.Object{
+					{Name: "action", Value: string(d.Action)}, {Name: "may", Value: d.Who.String()}, {Name: "restricts", Value: d.Has(fsm.Restricts)}, {Name: "sealed", Value: !d.Has(fsm.NeedsMaster)}, {Name: "approval", Value: d.Approval},
+					{Name: "does", Value: d.Does},
+				})
+			}
+			return e.ShowItems(cli.Object{{Name: "items", Value: all}}, cli.Layout{Brief: cli.ColumnsOf("action", "may"), Wide: cli.ColumnsOf("action", "may", "restricts", "sealed", "approval", "does")})
+		},
+	}
+}
+
+// versionCommand says what was built, from what the Go tool stamped into the binary.
+func versionCommand(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Show what this program was built from", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return e.Print(cli.Build()) },
+	}
+}

@@ -1,0 +1,16 @@
+package ops
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+)
+
+// Commands returns the top-level commands of this group.
+func Commands(e *cli.Env) []*cobra.Command {
+	return []*cobra.Command{
+		statusCommand(e), alertsCommand(e), sealCommand(e), nodeCommand(e), pkiCommand(e),
+		tokenCommand(e), agentCommand(e), consoleCommand(e), p11Command(e), levelCommand(e),
+		clockCommand(e), actionsCommand(e), versionCommand(e), kmsPluginCommand(e),
+	}
+}

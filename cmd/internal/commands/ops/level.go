@@ -1,0 +1,81 @@
+package ops
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func levelCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "level", Short: "The cluster's feature level: show it, raise it after an upgrade"}
+	c.AddCommand(levelShow(e), levelRaise(e))
+	return c
+}
+
+func levelShow(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Show the level in force and the newest that each node understands", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			if err != nil {
+				return err
+			}
+			nodes := []any{}
+			for _, n := range reply.GetNodes() {
+				nodes = append(nodes, cli.Object{
+					{Name: "id", Value: n.GetId()}, {Name: "understands", Value: n.GetUnderstands()}, {Name: "version", Value: n.GetVersion()}, {Name: "error", Value: n.GetError()},
+				})
+			}
+			return e.Print(cli.Object{{Name: "feature_level", Value: reply.GetFeatureLevel()}, {Name: "nodes", Value: nodes}})
+		}),
+	}
+}
+
+func levelRaise(e *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "raise [LEVEL]", Short: "Take the cluster to the next level, once every node runs a release that understands it",
+		Long: `Upgrade the nodes one by one, and then raise the level: new functions begin to work only then.
+
+Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one.
+
+Every node must answer and understand the level. There is no way back: an older release cannot read what the new level writes.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
+			if len(args) == 1 {
+				level, err := strconv.ParseUint(args[0], 10, 32)
+				if err != nil || level == 0 {
+					return cli.BadArgument(fmt.Sprintf("%q is no feature level", args[0]), "conclave level show")
+				}
+				req.Level = uint32(level)
+				return e.Show(c.RaiseFeatureLevel(cmd.Context(), req))
+			}
+			status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			if err != nil {
+				return err
+			}
+			req.Level = nextLevel(status)
+			reply, err := c.RaiseFeatureLevel(cmd.Context(), req)
+			if err == nil && req.GetLevel() == status.GetFeatureLevel() {
+				e.Say("the cluster is already at feature level %d, the newest", req.GetLevel())
+			}
+			return e.Show(reply, err)
+		}),
+	}
+}
+
+// nextLevel is the level after the cluster's, if this program or any node knows of one. It does not ask whether all nodes do:
+// the cluster checks that, and its refusal names the node to upgrade.
+func nextLevel(s *vaultpb.StatusReply) uint32 {
+	newest := uint32(fsm.FeatureLevel)
+	for _, n := range s.GetNodes() {
+		newest = max(newest, n.GetUnderstands())
+	}
+	return min(s.GetFeatureLevel()+1, max(newest, s.GetFeatureLevel()))
+}

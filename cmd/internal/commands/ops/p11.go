@@ -1,0 +1,71 @@
+package ops
+
+import (
+	"log/slog"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/p11"
+)
+
+func p11Command(e *cli.Env) *cobra.Command {
+	var cfg p11.Config
+	var socket, group string
+	var noRenew bool
+	c := &cobra.Command{
+		Use: "p11", Short: "Offer signing keys as a PKCS #11 token, to ssh, openssl and others", Args: cobra.NoArgs,
+		Long: `Programs load p11-kit-client.so (Debian: p11-kit-modules), which calls the socket that P11_KIT_SERVER_ADDRESS=unix:path=PATH names. The token is read-only and has no PIN: whoever can open the socket signs as you. Each version of a key is an object, with the label NAME@VERSION.
+
+The command stays in the foreground, renews your token or certificate in time, and logs each signature and the reason of each refusal. See conclave help pkcs11.`,
+		Example: "  conclave p11 --socket /run/ci/p11.sock --offer release/app --certificates /etc/ci/certs",
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if cfg.ApprovalWait < 0 {
+				return cli.BadArgument("--wait-for-approval is negative", "")
+			}
+			cfg.Client, cfg.OtherUsers, cfg.Logger = c, group != "", slog.New(slog.NewTextHandler(e.Deps.Stderr, nil))
+			token := p11.New(cfg)
+			labels, err := token.Labels(cmd.Context())
+			switch {
+			case err == nil && len(labels) == 0:
+				e.Say("warning: the token is empty: you may see no active key that signs with RSA or ECDSA")
+			case err == nil:
+				for _, label := range labels {
+					e.Say("the token has %s", label)
+				}
+			case slices.Contains([]kind.Kind{kind.Unavailable, kind.Deadline, kind.Sealed, kind.Uninitialised}, kind.Of(err)):
+				e.Say("warning: the cluster does not answer yet: %v", err)
+			default:
+				return err
+			}
+			l, err := listenUnix(socket, group)
+			if err != nil {
+				return cli.BadArgument("--socket: "+err.Error(), "")
+			}
+			e.Say("conclave p11: ready at %s", socket)
+			g, ctx := errgroup.WithContext(cmd.Context())
+			cmd.SetContext(ctx)
+			g.Go(func() error { return token.Serve(ctx, l) })
+			if !noRenew {
+				KeepRenewing(e, cmd, c)
+			}
+			return g.Wait()
+		}),
+	}
+	c.Flags().StringVar(&socket, "socket", "", "`path` of the socket; only you can open it")
+	c.Flags().StringVar(&group, "group", "", "this group can open the socket, too")
+	listflag.LinesVar(c.Flags(), &cfg.Keys, "offer",
+		"`name` of a key to offer, repeatable; without it: all that you may see, and that sign with RSA or ECDSA")
+	c.Flags().StringVar(&cfg.Certificates, "certificates", "", "`directory` with the keys' certificates and their chains, as *.pem or *.crt")
+	c.Flags().DurationVar(&cfg.ApprovalWait, "wait-for-approval", 0, "how long a signature that needs approval waits for it; without it, it fails at once")
+	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "sign nothing, and log the digest that would be signed: for conclave request approve --digest")
+	c.Flags().BoolVar(&noRenew, "no-renew", false, "something else renews the credential, as with a company's certificates; new files are still taken up")
+	e.CompleteFlag(c, "offer", cli.KeyNames)
+	cli.Required(c, "socket")
+	return c
+}

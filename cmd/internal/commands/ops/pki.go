@@ -1,0 +1,474 @@
+package ops
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/hex"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+func pkiCommand(e *cli.Env) *cobra.Command {
+	c := &cobra.Command{Use: "pki", Short: "Certificates of people and programs, and the cluster's authority"}
+	c.AddCommand(pkiIssue(e), pkiRenew(e), pkiRequest(e), pkiList(e), pkiRevoke(e), pkiAuthority(e), pkiReplaceAuthority(e), access.PkiTrust(e), access.PkiTrusted(e), access.PkiDeny(e), access.PkiDistrust(e))
+	return c
+}
+
+// roles that a certificate can be issued for.
+var roles = []string{"administrator", "auditor", "user"}
+
+var certificateTable = cli.Layout{
+	Brief: []cli.Column{cli.At("name"), cli.At("role"), {Title: "ENDS", Value: cli.EndOf("not_after")}, cli.At("serial")},
+	Wide:  slices.Concat(cli.ColumnsOf("serial", "role", "name", "not_before", "not_after", "revoked", "reason"), []cli.Column{{Title: "ISSUED BY", Value: cli.Who("issued_by")}}, cli.ColumnsOf("issued_with", "key_sha256")),
+}
+
+func pkiList(e *cli.Env) *cobra.Command {
+	var pages cli.Paging
+	c := &cobra.Command{
+		Use: "list", Short: "List the issued certificates; conclave token list has the tokens", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			return cli.PrintList(cmd, e, &pages, c.ListCertificates, &vaultpb.ListCertificatesRequest{}, certificateTable)
+		}),
+	}
+	pages.Flags(c)
+	return c
+}
+
+func pkiRevoke(e *cli.Env) *cobra.Command {
+	req := &vaultpb.RevokeCertificateRequest{}
+	var serial string
+	c := &cobra.Command{
+		Use: "revoke", Short: "Take a role away: revoke one certificate, or all certificates and tokens of somebody", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if cmd.Flags().Changed("serial") {
+				serial = pki.SerialOf(serial) // as lists have it
+				req.Serial = &serial          // also an empty one, which is no number: a variable of a script that is not set
+			}
+			typed := req.GetName()
+			req.Name = fsm.HolderName(cli.ClusterIn(typed), fsm.Role(req.GetRole()), typed)
+			if err := e.Confirm(cmd.Context(), revocation(e, req)); err != nil {
+				return err
+			}
+			req.RequestId = e.Flags.RequestID
+			sent := proto.CloneOf(req)
+			if cli.ClusterIn(typed) != "" { // the node refuses an ID of another cluster; asking it first would delay the revocation
+				sent.Name = typed
+			}
+			reply, err := c.RevokeCertificate(cmd.Context(), sent)
+			impact.Reach{Env: e, Client: c}.NearPeople(cmd.Context(), err, req.GetRole()+"/"+req.GetName())
+			if status.Code(err) == codes.Unauthenticated && ownRevocation(e, req) { // it cut its own connection, and the second try is nobody's
+				e.Say("your certificate is not accepted any more: it is revoked")
+				return nil
+			}
+			if err := e.Show(reply, err); err != nil {
+				return err
+			}
+			if ownRevocation(e, req) { // who cannot ask any more
+				return nil
+			}
+			impact.Reach{Env: e, Client: c}.Ended(cmd.Context(), reply.GetIndex())
+			dismissed := &vaultpb.AnalyseDismissalRequest{Role: req.GetRole(), Name: req.GetName(), Serial: req.GetSerial()}
+			left, err := incident.New(c, time.Now()).Dismissal(cmd.Context(), dismissed) // after it, because the revocation waits for nothing
+			if err != nil {
+				e.Say("warning: it is not known what else was made with it and is still good; see conclave pki list -o wide: %v", err)
+			}
+			if len(left.GetItems()) > 0 {
+				e.Say("warning: this was made with it, or with what was made with it, and is still good:")
+				for _, one := range left.GetItems() {
+					e.Say("  %s", one.GetDescription())
+				}
+				e.Say("end what nobody else knows, too: conclave pki revoke --role ROLE --name NAME [--serial SERIAL]; and who issued a certificate may have its key, so the others renew theirs: conclave pki renew --revoke-others")
+			}
+			if req.GetRole() == string(fsm.RoleAdministrator) {
+				e.Say("what %s ordered stays in force, too. Look for users whom he let use keys, for keys that he put back into use, and for dates, limits and denials that he lifted: conclave log list --actor administrator/%[1]s --action %s", req.GetName(), outlasting)
+			}
+			return nil
+		}),
+	}
+	c.Flags().StringVar(&req.Role, "role", "", "administrator, auditor (reads everything but secrets, changes nothing) or user")
+	c.Flags().StringVar(&req.Name, "name", "", "of the holder")
+	c.Flags().StringVar(&serial, "serial", "", "revoke only this certificate; without it, every certificate of the role and name, including renewals by a thief")
+	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	cli.Required(c, "role", "name")
+	cli.Complete(c, "role", roles...)
+	e.CompleteFlag(c, "name", cli.CertificateHolders)
+	e.CompleteFlag(c, "serial", cli.CertificateSerials)
+	e.AsksFirst(c)
+	return c
+}
+
+// outlasting are the orders that may still give somebody access, or come into force later.
+const outlasting = "key.,authority.,class.,node.,grant.,group.,approval.,factor.reset,token.renew"
+
+// revocation says what a revocation ends, as confirm wants it, and whether that is the caller's own.
+func revocation(e *cli.Env, req *vaultpb.RevokeCertificateRequest) string {
+	holder := fmt.Sprintf("%s %s", req.GetRole(), req.GetName())
+	what, own := "Every certificate of "+holder+" is revoked, for good, and every token.", "That is your own role: you can do nothing here with it any more, nor undo this."
+	if req.GetSerial() != "" {
+		what, own = "Certificate "+req.GetSerial()+" of "+holder+" is revoked, for good.", "That is the certificate you use now: it opens nothing any more."
+	}
+	if ownRevocation(e, req) {
+		what += "\n" + own
+	}
+	return what
+}
+
+func ownRevocation(e *cli.Env, req *vaultpb.RevokeCertificateRequest) bool {
+	cfg, err := e.Config()
+	if err != nil || cfg.APIToken != "" {
+		return false
+	}
+	leaf, err := cli.LeafOf(cfg.Certificate)
+	if err != nil {
+		return false
+	}
+	id, err := pki.ParseID(leaf)
+	return err == nil && id.Role == req.GetRole() && id.Name == req.GetName() && (req.GetSerial() == "" || req.GetSerial() == pki.Serial(leaf))
+}
+
+func pkiIssue(e *cli.Env) *cobra.Command {
+	req := &vaultpb.IssueCertificateRequest{}
+	var out string
+	c := &cobra.Command{
+		Use: "issue", Short: "Issue a certificate; its private key is made here and never leaves", Args: cobra.NoArgs,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			name, err := cli.HolderName(cmd.Context(), c, req.GetRole(), req.GetName())
+			if err != nil {
+				return err
+			}
+			req.Name, req.RequestId = name, e.Flags.RequestID
+			files, err := filesFor(out, req.GetName())
+			if err != nil {
+				return err
+			}
+			return issue(e, cmd, c, req, files)
+		}),
+	}
+	c.Flags().StringVar(&req.Role, "role", "", "administrator, auditor (reads everything but secrets, changes nothing) or user")
+	c.Flags().StringVar(&req.Name, "name", "", "of the holder")
+	c.Flags().StringVar(&out, "out", ".", "`directory` for NAME.key, NAME.crt and ca.crt, or a prefix for the first two")
+	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "how long it is good; without it 90d, at most 398d")
+	c.Flags().BoolVar(&req.Returning, "returning", false, "reissue to the same holder, whose certificates have all ended or were revoked; a name is never given to somebody else")
+	cli.Required(c, "role", "name")
+	cli.Complete(c, "role", roles...)
+	return c
+}
+
+// pkiRequest needs no cluster: whoever runs it may be nobody in it yet.
+func pkiRequest(e *cli.Env) *cobra.Command {
+	var name, out string
+	c := &cobra.Command{
+		Use: "request", Short: "Make a key and a request, by which the custodians appoint you administrator", Args: cobra.NoArgs,
+		Long: `Makes a private key, which stays here, and a certificate request for the custodians (conclave ceremony appoint). Read them the key's SHA-256 by another
+way than the request takes. They give back NAME.crt: put it beside NAME.key.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := fsm.ValidPersonName(name); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			files, err := filesFor(out, name)
+			if err != nil {
+				return err
+			}
+			csr, _, err := newKeyFile(cmd.Context(), files.key, name)
+			if err != nil {
+				return err
+			}
+			request := strings.TrimSuffix(files.key, ".key") + ".csr"
+			if err := cli.CreateFile(cmd.Context(), request, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr}), 0o644); err != nil {
+				return errors.Join(err, wholefile.Remove(files.key))
+			}
+			parsed, err := x509.ParseCertificateRequest(csr)
+			if err != nil {
+				return err
+			}
+			sum := sha256.Sum256(parsed.RawSubjectPublicKeyInfo)
+			return e.Print(cli.Object{{Name: "name", Value: name}, {Name: "key", Value: files.key}, {Name: "request", Value: request}, {Name: "key_sha256", Value: hex.EncodeToString(sum[:])}})
+		},
+	}
+	c.Flags().StringVar(&name, "name", "", "yours, as the cluster will have it")
+	c.Flags().StringVar(&out, "out", ".", "`directory` for NAME.key and NAME.csr, or a prefix for them")
+	cli.Required(c, "name")
+	return c
+}
+
+// certificateFiles are where an issued certificate goes.
+type certificateFiles struct{ key, certificate, ca string }
+
+// filesFor puts NAME.* into a directory that is there, or is written with a slash at its end and made; any other path is a prefix.
+func filesFor(out, name string) (certificateFiles, error) {
+	prefix := out
+	info, err := os.Stat(out)
+	if strings.HasSuffix(out, "/") || err == nil && info.IsDir() {
+		if name != filepath.Base(name) || name == "." || name == ".." {
+			return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the name %q makes no file name", name), "--out PREFIX")
+		}
+		if err := os.MkdirAll(out, 0o700); err != nil {
+			return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "another --out")
+		}
+		prefix = filepath.Join(out, name)
+	}
+	if _, err := os.Stat(filepath.Dir(prefix)); err != nil {
+		return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "mkdir -p "+filepath.Dir(prefix))
+	}
+	return certificateFiles{prefix + ".key", prefix + ".crt", filepath.Join(filepath.Dir(prefix), "ca.crt")}, nil
+}
+
+func issue(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files certificateFiles) error {
+	reply, _, err := signInto(cmd, c, req, files)
+	if err != nil {
+		return err
+	}
+	o := cli.Object{{Name: "key", Value: files.key}, {Name: "certificate", Value: files.certificate}, {Name: "ca", Value: files.ca}}
+	o = append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex())
+	if err := e.Print(o); err != nil || e.Structured() {
+		return err
+	}
+	e.Say("%s uses it with:", req.GetName())
+	for line := range strings.Lines(cli.Exports(strings.Join(e.Addresses(), ","), files.ca, files.certificate, files.key)) {
+		e.Say("  %s", strings.TrimSuffix(line, "\n"))
+	}
+	tellOthers(e, cmd, c, reply.GetRecord())
+	return nil
+}
+
+// tellOthers: whoever replaces a certificate that somebody revoked should know that the holder has more, because one may be a thief's.
+func tellOthers(e *cli.Env, cmd *cobra.Command, c *client.Client, made *vaultpb.Certificate) {
+	others := 0
+	next := func(q *vaultpb.ListCertificatesRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(cmd.Context(), c.ListCertificates, &vaultpb.ListCertificatesRequest{PageSize: cli.MaxPage}, next) {
+		if err != nil {
+			return // it is issued, and whoever may not list need not know
+		}
+		for _, r := range page.GetItems() {
+			if impact.IsGood(r) && sameHolder(r, made) && r.GetSerial() != made.GetSerial() {
+				others++
+			}
+		}
+	}
+	if others > 0 {
+		e.Say("%s has %d other valid certificates. If somebody may have a copy of one, end them with the new one: conclave pki renew --revoke-others", made.GetName(), others)
+	}
+}
+
+// signInto makes the key, has its certificate signed, and writes the files. The key is on disk before the certificate exists, so that
+// none is issued whose key could not be kept; it is removed if none was issued. The pair is returned too: the files may be devices.
+func signInto(cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files certificateFiles) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+	none := func(err error) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+		return nil, tls.Certificate{}, err
+	}
+	if err := cli.NotWritten(files.certificate, wholefile.Vacant(files.certificate)); err != nil {
+		return none(err)
+	}
+	csr, key, err := newKeyFile(cmd.Context(), files.key, "") // who the holder is, is the cluster's word and stands in the certificate's URI
+	if err != nil {
+		return none(err)
+	}
+	req.Csr = csr
+	reply, err := c.IssueCertificate(cmd.Context(), req)
+	if err != nil {
+		return none(errors.Join(notRepeatable(err, "pki"), wholefile.Remove(files.key)))
+	}
+	if err := cli.CreateFile(cmd.Context(), files.certificate, CertificatePEM(reply.GetCertificate()), 0o644); err != nil {
+		return none(err)
+	}
+	pair := tls.Certificate{Certificate: [][]byte{reply.GetCertificate()}, PrivateKey: key}
+	if files.ca == "" { // it lies there already
+		return reply, pair, nil
+	}
+	return reply, pair, keepCA(files.ca, CertificatePEM(reply.GetCa()))
+}
+
+// notRepeatable takes back the advice to repeat the request by its id: a repeat would have another key, which the cluster must
+// refuse. A certificate whose key is gone harms nobody, and can be revoked.
+func notRepeatable(err error, command string) error {
+	if kind.Metadata(err)[client.MetaRequestID] == "" {
+		return err
+	}
+	return kind.New(kind.Of(err), err.Error(), map[string]string{kind.MetaTry: "the same command again; conclave " + command + " list shows what was issued"})
+}
+
+// newKeyFile makes a P-256 key in a new file as PKCS#8 PEM, and returns a request for its certificate, which names the holder if name is not empty.
+func newKeyFile(ctx context.Context, path, name string) ([]byte, *ecdsa.PrivateKey, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, fmt.Errorf("making a key: %w", err)
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, nil, fmt.Errorf("encoding the key: %w", err)
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	defer clear(text)
+	defer clear(der)
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
+	if err != nil {
+		return nil, nil, fmt.Errorf("making a certificate request: %w", err)
+	}
+	return csr, key, cli.CreateFile(ctx, path, text, 0o600)
+}
+
+func CertificatePEM(der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+}
+
+// keepCA writes the certificate of the cluster's authority, also over that of a former one. What else is there is left alone: it may be what other programs trust.
+func keepCA(path string, text []byte) error {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // its folder may be read-only, or shared with other programs
+		if there, _ := textfile.Read(path, textfile.MaxPEM); bytes.Contains(textfile.Text(there), text) { // also among others
+			return nil
+		}
+	}
+	err := wholefile.Create(path, text, 0o644)
+	if !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	there, err := textfile.Read(path, textfile.MaxPEM)
+	if err != nil || bytes.Equal(there, text) {
+		return err
+	}
+	if !sameCluster(there, text) {
+		return fmt.Errorf("%s holds another cluster's CA certificate and is not overwritten; get this cluster's with: conclave pki authority --out FILE", path)
+	}
+	return replaceCA(path, text)
+}
+
+// replaceCA keeps mode and owner: who could read the file goes on.
+func replaceCA(path string, text []byte) error {
+	next := path + ".new"
+	if err := wholefile.Replace(next, text); err != nil {
+		return err
+	}
+	return takePlace(next, path)
+}
+
+// sameCluster: both are authorities of one cluster, and nobody else's.
+func sameCluster(a, b []byte) bool {
+	one, errOne := pki.ParseTrusted(a)
+	two, errTwo := pki.ParseTrusted(b)
+	if errOne != nil || errTwo != nil {
+		return false
+	}
+	cluster, err := two.Cluster()
+	return err == nil && !slices.ContainsFunc(one, func(c *x509.Certificate) bool {
+		of, err := pki.Trusted{c}.Cluster()
+		return err != nil || of != cluster
+	})
+}
+
+func pkiAuthority(e *cli.Env) *cobra.Command {
+	var out string
+	c := &cobra.Command{
+		Use: "authority", Short: "Show the authority by which clients know the nodes, or write its certificate", Args: cobra.NoArgs,
+		Long: `Clients know the nodes by the certificate of the cluster's authority (CONCLAVE_CACERT). When another authority takes its place the old certificate goes on to work until
+its end. conclave pki renew brings the new one by itself; for everybody else, and for curl:
+
+  conclave pki authority --out ca.crt`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			reply, err := c.GetAuthority(cmd.Context(), &vaultpb.GetAuthorityRequest{})
+			if err != nil {
+				return err
+			}
+			if reply.GetOutlived() {
+				e.Say("warning: a stolen machine may have had certificates signed by this authority; another takes its place when the cluster is unsealed (conclave ceremony unseal): ask again then")
+			}
+			if out == cli.StandardStream {
+				return e.WriteOutput(out, CertificatePEM(reply.GetCertificate()))
+			}
+			if out != "" {
+				if err := keepCA(out, CertificatePEM(reply.GetCertificate())); err != nil {
+					return err
+				}
+				e.Say("%s has the present authority now", out)
+			}
+			return e.Print(authorityObject(reply))
+		}),
+	}
+	c.Flags().StringVar(&out, "out", "", "`file` for its certificate, PEM; - is stdout; one of a former authority of the same cluster is replaced")
+	return c
+}
+
+func authorityObject(r *vaultpb.AuthorityReply) cli.Object {
+	sum := sha256.Sum256(r.GetCertificate())
+	return cli.Object{
+		{Name: "sha256", Value: hex.EncodeToString(sum[:])}, {Name: "not_after", Value: r.GetNotAfter().AsTime()}, {Name: "key", Value: r.GetKey()}, {Name: "since", Value: r.GetSince()}, {Name: "vouched_for_by", Value: r.GetVouched()},
+		{Name: "index", Value: r.GetIndex()},
+	}
+}
+
+func pkiReplaceAuthority(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ReplaceAuthorityRequest{}
+	var force bool
+	c := &cobra.Command{
+		Use: "rotate-authority --reason TEXT", Short: "Have clients know the nodes by a new authority", Args: cobra.NoArgs,
+		Long: `Makes a new key in the vault, for which the present authority vouches, and has every node's certificate signed by it. No connection ends, and clients that
+know only the former authority keep working until its certificate expires. After a theft that is too long: whoever had an unsealed node can have made certificates by the former authority. Bring the
+new one to every client then: conclave pki authority --out ca.crt`,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if !force {
+				if err := canVouch(cmd.Context(), c); err != nil {
+					return err
+				}
+			}
+			req.RequestId = e.Flags.RequestID
+			reply, err := c.ReplaceAuthority(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			if reply.GetVouched() == fsm.MaxVouched {
+				e.Say("warning: a client whose ca.crt is older than the last %d replacements no longer knows the nodes; give it the new one: conclave pki authority --out ca.crt", fsm.MaxVouched)
+			}
+			return e.Print(authorityObject(reply))
+		}),
+	}
+	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the log")
+	c.Flags().BoolVar(&force, "force", false, "also replace the CA of a migrated cluster, although every client then needs the new ca.crt")
+	return c
+}
+
+// canVouch refuses to replace a CA whose certificate allows no intermediate, as that of release f15aee9: clients would reject the next.
+func canVouch(ctx context.Context, c *client.Client) error {
+	present, err := c.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
+	if err != nil {
+		return err
+	}
+	if ca, err := x509.ParseCertificate(present.GetCertificate()); err != nil || !ca.MaxPathLenZero {
+		return nil
+	}
+	return errors.New("the present CA came from release f15aee9 and cannot vouch for a new one: no client could connect until it has " +
+		"the new ca.crt from a node's data directory. If you are ready for that, add --force")
+}
+
+func sameHolder(a, b *vaultpb.Certificate) bool {
+	return a.GetRole() == b.GetRole() && a.GetName() == b.GetName()
+}

@@ -1,0 +1,282 @@
+package ops
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+type renewal struct {
+	out       string
+	within    *durationpb.Duration
+	ttl       *durationpb.Duration
+	revokeOld bool
+	alone     bool
+}
+
+func pkiRenew(e *cli.Env) *cobra.Command {
+	var r renewal
+	c := &cobra.Command{
+		Use: "renew", Short: "Renew your own certificate: same role and name, a new private key", Args: cobra.NoArgs,
+		Long: `Makes a new private key here, has its certificate signed for your own role and name, and tries it on the cluster. Only then do the new files take
+the place of those in CONCLAVE_CERT and CONCLAVE_KEY (or --cert and --key), or go where --out says.
+
+The certificate of the cluster's authority (CONCLAVE_CACERT) is replaced too if that is another one by now, also when your own is good for long enough.
+
+The old certificate stays valid until its end, so that programs which have it loaded go on; --revoke-old ends it at once. If somebody may have a copy of your key, he may have renewed it, too: --revoke-others ends every
+certificate of your role and name but the new one, and the tokens that are bound to their keys; of an administrator all tokens. A token that is bound to the old key does not work with the new one. From cron:
+
+  conclave pki renew --if-within 30d`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return renew(e, cmd, r) },
+	}
+	c.Flags().StringVar(&r.out, "out", "", "`directory` for NAME.key, NAME.crt and ca.crt, or a prefix for the first two; the present files then stay")
+	c.Flags().Var(cli.Period{Into: &r.within}, "if-within", "do nothing if the certificate is good for longer than this: 30d")
+	c.Flags().Var(cli.Period{Into: &r.ttl}, "ttl", "how long the new one is good; without it as long as the old one was")
+	c.Flags().BoolVar(&r.revokeOld, "revoke-old", false, "revoke the old certificate when the new one works")
+	c.Flags().BoolVar(&r.alone, "revoke-others", false, "revoke every other certificate of your role and name, also what somebody renewed with a copy of your key")
+	c.MarkFlagsMutuallyExclusive("revoke-old", "revoke-others")
+	return c
+}
+
+func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
+	present := certificateFiles{key: e.Setting(e.Flags.Key, "CONCLAVE_KEY"), certificate: e.Setting(e.Flags.Cert, "CONCLAVE_CERT")}
+	unlock, err := present.lock(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := present.takeUp(); err != nil {
+		return err
+	}
+	cfg, err := e.Config()
+	if err != nil {
+		return err
+	}
+	if e.Flags.TokenFile != "" {
+		return cli.BadArgument("this renews a certificate, and --token-file names a token", "conclave token renew")
+	}
+	old, err := cli.LeafOf(cfg.Certificate)
+	if err != nil {
+		return cli.BadArgument("there is no certificate to renew", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
+	}
+	if r.within != nil && time.Until(old.NotAfter) > r.within.AsDuration() {
+		if err := renewCA(e, cmd, cfg); err != nil {
+			return err
+		}
+		return e.Print(cli.Object{{Name: "renewed", Value: false}, {Name: "key", Value: present.key}, {Name: "certificate", Value: present.certificate}, {Name: "not_after", Value: old.NotAfter.UTC()}})
+	}
+	id, err := pki.ParseID(old)
+	if err != nil {
+		return cli.BadArgument(err.Error(), "")
+	}
+	files := present.drafts()
+	for _, path := range []string{present.key, present.certificate} {
+		if r.out != "" {
+			break // they stay
+		}
+		if cli.SameFile(present.key, present.certificate) {
+			return cli.BadArgument("certificate and key are in one file, and a renewal replaces two", "--out DIR")
+		}
+		if err := replaceable(path); err != nil { // before there is another certificate, which nobody could use
+			return cli.BadArgument(err.Error(), "--out DIR")
+		}
+	}
+	if r.out != "" {
+		if files, err = filesFor(r.out, id.Name); err != nil {
+			return err
+		}
+	}
+	if r.alone { // first of all, because a thief may have taken every place for another one
+		if err := revoke(cmd, cfg, cfg.Certificate, &vaultpb.RevokeCertificateRequest{Role: id.Role, Name: id.Name, Except: pki.Serial(old), Reason: "renewed"}); err != nil {
+			return err
+		}
+	}
+	reply, pair, err := renewInto(e, cmd, cfg, files, r.ttl)
+	if err != nil {
+		return err
+	}
+	if r.out == "" {
+		files = present
+		if err := present.install(); err != nil {
+			return err
+		}
+		refreshCA(e, CertificatePEM(reply.GetCa()))
+	}
+	if r.revokeOld || r.alone {
+		ended := &vaultpb.RevokeCertificateRequest{Role: id.Role, Name: id.Name, Serial: proto.String(pki.Serial(old)), Reason: "renewed"}
+		if r.alone {
+			ended.Serial, ended.Except = nil, reply.GetRecord().GetSerial()
+		}
+		if err := revoke(cmd, cfg, pair, ended); err != nil {
+			return fmt.Errorf("the new certificate is in its place, and the old one is not revoked: %w", err)
+		}
+	}
+	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.key}, {Name: "certificate", Value: files.certificate}}
+	return e.Print(append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex()))
+}
+
+// renewCA asks for the present authority's certificate: after a theft clients must not wait for their own certificates' ends to forget the former one.
+func renewCA(e *cli.Env, cmd *cobra.Command, cfg client.Config) error {
+	return with(cfg, cfg.Certificate, func(c *client.Client) error {
+		reply, err := c.GetAuthority(cmd.Context(), &vaultpb.GetAuthorityRequest{})
+		if err == nil {
+			refreshCA(e, CertificatePEM(reply.GetCertificate()))
+		}
+		return err
+	})
+}
+
+// refreshCA has this client know the present authority. If it cannot, the former one is good enough until its end.
+func refreshCA(e *cli.Env, text []byte) {
+	path := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
+	if err := keepCA(path, text); err != nil {
+		e.Say("warning: the cluster has another authority now, and %s is not replaced: %v; write it elsewhere with: conclave pki authority --out FILE", path, err)
+	}
+}
+
+// renewInto makes a key and its certificate in new files, and tries them. What does not work is removed.
+func renewInto(e *cli.Env, cmd *cobra.Command, cfg client.Config, files certificateFiles, ttl *durationpb.Duration) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+	var reply *vaultpb.IssueCertificateReply
+	var pair tls.Certificate
+	err := with(cfg, cfg.Certificate, func(c *client.Client) (err error) {
+		req := &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: ttl} // of no role and name: the caller's own
+		reply, pair, err = signInto(cmd, c, req, files)
+		return err
+	})
+	if err != nil {
+		return nil, pair, err
+	}
+	err = with(cfg, pair, func(c *client.Client) error {
+		_, err := c.ListClasses(cmd.Context(), &vaultpb.ListClassesRequest{}) // whoever is anybody may
+		return err
+	})
+	if err != nil {
+		return nil, pair, errors.Join(fmt.Errorf("the new certificate does not work, and the old one stays: %w", err), wholefile.Remove(files.key), wholefile.Remove(files.certificate))
+	}
+	return reply, pair, nil
+}
+
+// with calls the cluster by a certificate.
+func with(cfg client.Config, pair tls.Certificate, do func(*client.Client) error) error {
+	cfg.Certificate, cfg.APIToken = pair, ""
+	c, err := client.New(cfg)
+	if err != nil {
+		return cli.BadArgument(err.Error(), "")
+	}
+	defer c.Close()
+	return do(c)
+}
+
+func revoke(cmd *cobra.Command, cfg client.Config, as tls.Certificate, what *vaultpb.RevokeCertificateRequest) error {
+	return with(cfg, as, func(c *client.Client) error {
+		_, err := c.RevokeCertificate(cmd.Context(), what)
+		return err
+	})
+}
+
+// drafts are where the next key and certificate wait beside the present ones.
+func (f certificateFiles) drafts() certificateFiles {
+	return certificateFiles{key: f.key + ".new", certificate: f.certificate + ".new"}
+}
+
+// lock keeps two renewals apart, which would leave one's key beside the other's certificate. It is on the folder, since the files are replaced.
+func (f certificateFiles) lock(ctx context.Context) (unlock func(), err error) {
+	dir, err := os.Open(filepath.Dir(f.key))
+	if err != nil {
+		return nil, cli.NotWritten(f.key, err)
+	}
+	for {
+		err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if !errors.Is(err, unix.EWOULDBLOCK) { // or this file system has no locks
+			return func() { _ = dir.Close() }, nil
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return nil, errors.Join(fmt.Errorf("another renewal in %s has not ended: %w", dir.Name(), ctx.Err()), dir.Close())
+		}
+	}
+}
+
+// install puts the drafts in the place of the present files. Two files cannot be replaced at once: takeUp finishes what a crash leaves between.
+func (f certificateFiles) install() error {
+	next := f.drafts()
+	for draft, present := range map[string]string{next.key: f.key, next.certificate: f.certificate} {
+		if err := readableAs(draft, present); err != nil { // before anything is replaced
+			return err
+		}
+	}
+	if err := takePlace(next.key, f.key); err != nil {
+		return err
+	}
+	return takePlace(next.certificate, f.certificate)
+}
+
+// replaceable says why a file cannot be replaced by one that the same people and programs can read. It leaves what is there.
+func replaceable(path string) error {
+	if err := wholefile.Writable(path); err != nil {
+		return err
+	}
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	probe, err := os.CreateTemp(filepath.Dir(path), ".probe-*")
+	if err != nil {
+		return err
+	}
+	return errors.Join(readableAs(probe.Name(), path), probe.Close(), os.Remove(probe.Name()))
+}
+
+// takeUp ends a renewal that was interrupted: after the key had taken its place the certificate follows, before that nothing was changed.
+func (f certificateFiles) takeUp() error {
+	next := f.drafts()
+	if _, err := os.Lstat(next.key); err == nil {
+		return errors.Join(os.Remove(next.key), ignoreAbsent(os.Remove(next.certificate)))
+	}
+	if _, err := os.Lstat(next.certificate); err == nil {
+		return errors.Join(readableAs(next.certificate, f.certificate), takePlace(next.certificate, f.certificate))
+	}
+	return nil
+}
+
+func ignoreAbsent(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// readableAs gives a new file the mode, owner and group of the one that it is to replace: who could read that goes on, whoever renews, and nobody else comes to it.
+func readableAs(draft, present string) error {
+	was, err := os.Stat(present)
+	if err = errors.Join(err, cli.OwnedAs(draft, present)); err != nil {
+		return err
+	}
+	return os.Chmod(draft, was.Mode().Perm())
+}
+
+// takePlace moves a file over another, which may be at the end of a link.
+func takePlace(from, to string) error {
+	to, err := filepath.EvalSymlinks(to)
+	if err != nil {
+		return err
+	}
+	return os.Rename(from, to)
+}
