@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 )
 
 // With the tag docs the program can also write its manual pages (man1/) and its reference (commands.md) into a folder. Nobody needs that on a node, so the
@@ -27,7 +27,7 @@ func docsCommand() *cobra.Command {
 			if err := os.MkdirAll(man, 0o755); err != nil {
 				return err
 			}
-			header := &doc.GenManHeader{Title: "CONCLAVE", Section: "1", Source: "Conclave " + cli.Version(), Manual: "Conclave"}
+			header := &doc.GenManHeader{Title: "CONCLAVE", Section: "1", Source: "Conclave " + version.String(), Manual: "Conclave"}
 			if err := doc.GenManTree(root, header, man); err != nil {
 				return err
 			}

@@ -141,10 +141,16 @@ func (all interfaces) composite(owner string, literal *ast.CompositeLit) {
 		case *ast.KeyValueExpr:
 			if isObject {
 				all.member("json", owner, textOf(e.Key))
+			} else if typeName == "member" && i == 0 {
+				all.member("json", owner, textOf(e.Value))
 			}
 		case *ast.CompositeLit:
 			if isObject {
-				all.member("json", owner, textOf(e.Elts[0]))
+				name := e.Elts[0]
+				if keyed, ok := name.(*ast.KeyValueExpr); ok {
+					name = keyed.Value
+				}
+				all.member("json", owner, textOf(name))
 			} else if typeName == "[]route" {
 				all.add("route", "vault", owner, types.ExprString(e.Elts[0]), textOf(e.Elts[1]))
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/report"
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 )
 
 // more is a command that only some builds have.
@@ -45,7 +46,7 @@ func deps() cli.Deps {
 		},
 		Commands: commands.With(func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
-				server.InitCommand(), server.Command(cli.Version()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
+				server.InitCommand(), server.Command(version.String()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
 				doctor.Command(env), backups.Command(env), migrate.Command(env),
 				report.Command(env, compliance.Commands(env)...),

@@ -258,7 +258,7 @@ var Rules = []Rule{
 		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",
 		what: func(f Facts) string {
 			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
-				"no node has a record of a backup; releases up to 1f413370 kept none")
+				"no node has a record of a backup")
 		}},
 	{Name: "destruction-coming", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
 		Why: "a destruction can be cancelled only until its date", Next: "conclave key list --due-within 30d", what: destructions},

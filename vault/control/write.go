@@ -32,13 +32,17 @@ func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	if id == "" {
 		return fsm.Result{}, fmt.Errorf("%w: a write needs a request id (UUIDv7)", ErrInvalid)
 	}
-	cmd = p.State().Normalise(cmd)
+	given, before := cmd, p.State()
+	cmd = before.Normalise(given)
 	deed := fsm.DeedOf(cmd)
 	policy.NoteOrder(ctx, deed)
 	if !deed.Has(fsm.Signed) { // of those the signature counts, and the leader asks
 		if err := p.Authorize(ctx, c, deed.Action, p.State().Concerned(cmd)); err != nil {
 			return fsm.Result{}, err
 		}
+	}
+	if !before.Initialised() { // this node has just started, and knows the cluster's id only now that Authorize has caught up
+		cmd = p.State().Normalise(given)
 	}
 	hash, err := fsm.RequestHash(deed.Action, asked)
 	if err != nil { // of all that can be asked, only such times have no text

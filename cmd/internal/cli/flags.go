@@ -199,6 +199,7 @@ type single struct {
 
 // Set implements pflag.Value.
 func (s *single) Set(text string) error {
+	text = withoutFileMarks(text)
 	if s.given != nil && *s.given != text {
 		return errors.New("it takes one value, and is given twice; run the command once for each")
 	}
@@ -292,3 +293,9 @@ func ParseSince(flag, text string, now time.Time) (*timestamppb.Timestamp, error
 
 // DigestSizes are those of the hashes of the schemes, in bytes.
 var DigestSizes = []int{sha256.Size, sha512.Size384, sha512.Size}
+
+// withoutFileMarks removes what "$(cat FILE)" leaves around a value that was saved on Windows. Data to sign or encrypt never comes
+// this way: it is read from a file or from stdin.
+func withoutFileMarks(text string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(text, "\ufeff"), "\r")
+}

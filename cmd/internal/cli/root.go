@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -102,7 +103,7 @@ Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
 			return unknown(c, args[0])
 		},
 	}
-	root.Version = Version()
+	root.Version = version.String()
 	root.Flags().Bool("version", false, "show this program's version; conclave version shows what it was built from")
 	root.SetIn(d.Stdin)
 	root.SetOut(d.Stdout)
@@ -141,6 +142,9 @@ func (e *Env) frame(c *cobra.Command) {
 		}
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		for i := range args {
+			args[i] = withoutFileMarks(args[i])
+		}
 		e.started, e.args, e.Protected = true, args, e.credentialFiles(cmd)
 		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err

@@ -5,13 +5,15 @@ import (
 	"runtime"
 	"runtime/debug"
 
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 )
 
+// Build describes what this program was built from.
 func Build() Object {
 	o := Object{
-		{"version", "unknown"}, {"commit", ""}, {"modified", false}, {"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
+		{"version", version.String()}, {"commit", ""}, {"modified", false}, {"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
 		{"formats", fmt.Sprintf("up to feature level %d; opens or migrates the data of earlier releases", fsm.FeatureLevel)},
 		{"fips_module", hsm.GoModule()},
 	}
@@ -19,7 +21,6 @@ func Build() Object {
 	if !ok {
 		return o
 	}
-	o[0].Value = info.Main.Version
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -31,10 +32,4 @@ func Build() Object {
 		}
 	}
 	return o
-}
-
-// Version names the program: its module version, or "(devel)".
-func Version() string {
-	v, _ := Build()[0].Value.(string)
-	return v
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/report"
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/pki"
@@ -162,7 +163,7 @@ func produce(ctx context.Context, c *client.Client, roots pki.Trusted, own tls.C
 	if err := f.gather(ctx, c, roots); err != nil {
 		return signed{}, err
 	}
-	r := assess(p, f, cli.Version())
+	r := assess(p, f, version.String())
 	r.Maker = maker
 	if err := r.anchor(ctx, c, roots, leaf); err != nil {
 		return signed{}, fmt.Errorf("getting a checkpoint: %w", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
@@ -22,9 +23,9 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"conclave": func() {
 		os.Exit(cli.Run(context.Background(), cli.Deps{
 			Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
-			Commands: func(env *cli.Env) []*cobra.Command {
+			Commands: commands.With(func(env *cli.Env) []*cobra.Command {
 				return []*cobra.Command{doctor.Command(env), server.InitCommand(), server.Command("v-test")}
-			},
+			}),
 		}, os.Args[1:]))
 	}})
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -30,14 +32,23 @@ const maxNear = 5
 // nearMatches returns the known names that differ from the typed one by case, by two edits, or by their end.
 func nearMatches(typed string, known []string) []string {
 	measure := &cobra.Command{SuggestionsMinimumDistance: 2}
+	var near []string
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(known))) {
-		if name != typed && name != "" && !strings.Contains(name, " ") {
+		switch {
+		case name == typed || name == "":
+		case namesakes(name, typed):
+			near = append(near, name)
+		case !strings.Contains(name, " "):
 			measure.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
 		}
 	}
-	near := measure.SuggestionsFor(typed)
+	near = append(near, measure.SuggestionsFor(typed)...)
 	return near[:min(len(near), maxNear)]
 }
+
+// namesakes reports whether two names differ at most in their case and in what precedes the last slash, such as a role.
+// Tables print administrator/ada as ada, which is also how you name the user ada.
+func namesakes(a, b string) bool { return strings.EqualFold(path.Base(a), path.Base(b)) }
 
 func Amount(n int, one, many string) string {
 	if n == 1 {
@@ -178,13 +189,20 @@ func (r Reach) Lockdown(ctx context.Context, req *vaultpb.LockdownRequest, refus
 	case req.GetLabel() != "":
 		query.Labels = []string{req.GetLabel()}
 	}
-	n := 0
+	n, spared := 0, map[fsm.Who]int{}
 	if r.known(r.keys(ctx, query, func(k *vaultpb.Key) {
+		if owner := fsm.ShortName(k.GetOwner()); k.GetLockdown() == "" && req.GetOwner() != "" && namesakes(string(owner), typed) {
+			spared[owner]++
+		}
 		if k.GetLockdown() != "" && (req.GetOwner() == "" || fsm.ShortName(req.GetOwner()).Alike(fsm.ShortName(k.GetOwner()))) {
 			n++
 		}
 	})) {
 		r.Env.Say("reached %s that you may read", Amount(n, "key", "keys"))
+	}
+	for _, owner := range slices.Sorted(maps.Keys(spared)) {
+		r.Env.Say("warning: NOT REACHED: %s of %s, which is another identity than %s; to stop those too: conclave lockdown start --owner %[2]s",
+			Amount(spared[owner], "key", "keys"), owner, typed)
 	}
 }
 

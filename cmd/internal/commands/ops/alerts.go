@@ -33,6 +33,9 @@ Exit codes: 0 there is no alert, 11 there are some, 6 no node answers. Notices a
 			var texts []string
 			if len(reply.GetAlerts()) == 0 {
 				texts = []string{"no alerts\n"}
+				if slices.ContainsFunc(reply.GetNodes(), (*vaultpb.NodeStatus).GetSealed) {
+					e.Say("note: a node is sealed now, which raises an alert if it lasts; see: conclave status")
+				}
 			}
 			for _, a := range slices.Concat(reply.GetAlerts(), notices) {
 				head := a.GetSeverity() + ": " + a.GetName()

@@ -187,6 +187,11 @@ func tokenRevoke(e *cli.Env) *cobra.Command {
 			} else if err != nil {
 				return err
 			}
+			if at := reply.GetToken().GetRevokedIndex(); at != 0 && at != reply.GetIndex() {
+				e.Say("warning: NOTHING REACHED: the token was revoked already")
+			} else {
+				e.Say("reached 1 token")
+			}
 			if t := reply.GetToken(); t.GetRole() == string(fsm.RoleAdministrator) {
 				e.Say("warning: what was ordered with it stays in force, such as new users of keys: conclave log list --actor administrator/%s --since %s", t.GetName(), cli.FormatDate(t.GetCreatedAt().AsTime()))
 			}
