@@ -1,4 +1,4 @@
-# scripts/lint.sh runs this configuration on the code that is new since the last release.
+# scripts/lint.sh runs this configuration on the code that is new since its baseline.
 version: "2"
 run:
   build-tags: [docs]

@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
-# Runs golangci-lint (.golangci.yml) on the Go lines that are new since the last release, committed or not, tests included.
+# Runs golangci-lint (.golangci.yml) on the Go lines that are new since the baseline, committed or not, tests included.
 # Renamed files and moved blocks of lines are not new.
 #
 #   ./scripts/lint.sh             every module
 #   ./scripts/lint.sh . interop   only the modules in these directories
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-. scripts/test/released.sh
-require_released
+
+# The commit that ended the last large move of code. Moving changes old lines, for example by adding a package's name to them.
+baseline=e6c6f9b09f68e1ae109d0203e66d455bbb445c96
+git cat-file -e "$baseline^{commit}" 2>/dev/null ||
+  { echo "this check needs commit ${baseline:0:8} from the git history; use a full clone, or run git fetch --unshallow" >&2; exit 1; }
 
 root=$PWD
 work=$(mktemp -d)
@@ -20,7 +23,7 @@ new_lines() (
   git read-tree HEAD
   git add --intent-to-add -- '*.go'
   git -c core.quotePath=false -c color.diff.newMoved=blue diff --no-ext-diff --src-prefix=a/ --dst-prefix=b/ --unified=0 \
-    --find-renames -l0 --color=always --color-moved=blocks --color-moved-ws=ignore-all-space "$released" -- '*.go' ':!*/testdata/*' |
+    --find-renames -l0 --color=always --color-moved=blocks --color-moved-ws=ignore-all-space "$baseline" -- '*.go' ':!*/testdata/*' |
     sed -E 's/^\x1b\[34m\+/ /; s/\x1b\[[0-9;]*m//g'
 )
 

@@ -70,7 +70,7 @@ choose_for() {
   fi
   [ -z "$raced" ] || parts+=(race)
 
-  if touches '^\.golangci|^scripts/(lint\.sh|test/released|tools/golangci-lint/)'; then
+  if touches '^\.golangci|^scripts/(lint\.sh|tools/golangci-lint/)'; then
     parts+=(lint)
   else
     ! touches "$go" || linted+=(.)

@@ -1,4 +1,4 @@
-# The release that scripts/api.sh and scripts/lint.sh compare with.
+# The release that scripts/api.sh compares with.
 released=1f413370ace671aa45f112406399bd0fd68debbe
 
 # A comparison that was skipped looks like one that passed, so a missing commit is a failure.
