@@ -27,6 +27,10 @@ const (
 	ECDSASecp256k1 Algorithm = "ecdsa-secp256k1"
 	Ed25519        Algorithm = "ed25519"
 
+	// BIP32Secp256k1 is an ECDSASecp256k1 key that also signs as its BIP-32 descendants, and by BIP-340: see ChildInput. It has its own
+	// name because only soft tokens can do that, and a cluster creates a key only if every node can use it.
+	BIP32Secp256k1 Algorithm = "bip32-secp256k1"
+
 	RSA2048 Algorithm = "rsa-2048" // signature keys; public exponent 65537, here and below
 	RSA3072 Algorithm = "rsa-3072"
 	RSA4096 Algorithm = "rsa-4096"
@@ -104,6 +108,7 @@ var algorithms = []properties{
 	{MLDSA65, FamilySign, true, mldsa65Keys, verifyMLDSA(mldsa65.Scheme()), schemesMLDSA}, // likewise
 	{MLDSA87, FamilySign, true, mldsa87Keys, verifyMLDSA(mldsa87.Scheme()), schemesMLDSA}, // likewise
 	{MLKEM768, FamilyDecapsulate, true, mlkem768Keys, nil, nil},                           // FIPS 203
+	{BIP32Secp256k1, FamilySign, false, k1, verifySecp256k1, []Scheme{SchemeECDSASHA256, SchemeECDSASHA256Recoverable}},
 }
 
 // byName has no row for an unknown algorithm: see row.

@@ -21,7 +21,7 @@ func goModule(version string, on bool) string {
 
 // outsideGoModule are the algorithms that the soft token computes with other code, in every build.
 var outsideGoModule = map[Algorithm]string{
-	ECDSASecp256k1: "yawning/secp256k1-voi", ECDHX25519: "Go's X25519",
+	ECDSASecp256k1: "yawning/secp256k1-voi", BIP32Secp256k1: "yawning/secp256k1-voi", ECDHX25519: "Go's X25519",
 	MLDSA44: "cloudflare/circl", MLDSA65: "cloudflare/circl", MLDSA87: "cloudflare/circl",
 }
 

@@ -48,6 +48,7 @@ var algorithms = map[hsm.Algorithm]algorithm{
 	hsm.ECDSAP384:      {seed: 48, curve: oidP384, public: publicNIST(elliptic.P384()), open: openECDSA(elliptic.P384())},
 	hsm.ECDSAP521:      {seed: 66, curve: oidP521, public: publicNIST(elliptic.P521()), open: openECDSA(elliptic.P521())},
 	hsm.ECDSASecp256k1: {seed: 32, curve: oidSecp256k1, public: publicSecp256k1, open: openSecp256k1},
+	hsm.BIP32Secp256k1: {seed: 32, curve: oidSecp256k1, public: publicSecp256k1, open: openSecp256k1},
 	hsm.ECDHP256:       {seed: 32, curve: oidP256, public: publicNIST(elliptic.P256()), open: openAgreement(ecdh.P256())},
 	hsm.RSA2048:        {rsa: 2048}, hsm.RSA3072: {rsa: 3072}, hsm.RSA4096: {rsa: 4096},
 	hsm.RSA2048OAEP: {rsa: 2048}, hsm.RSA3072OAEP: {rsa: 3072}, hsm.RSA4096OAEP: {rsa: 4096},

@@ -1,0 +1,73 @@
+package k256
+
+import (
+	"crypto/hmac"
+	"crypto/sha512"
+	"encoding/binary"
+	"errors"
+
+	curve "gitlab.com/yawning/secp256k1-voi"
+)
+
+// Hardened is the first index whose child cannot be derived from the public key (BIP-32).
+const Hardened = 1 << 31
+
+// ErrChild reports an index that has no key. That happens with a probability below 2^-127.
+var ErrChild = errors.New("k256: this index has no valid child key")
+
+// Master derives the root of a BIP-32 tree from a seed. The caller wipes the key.
+func Master(seed []byte) (key *PrivateKey, chainCode [Size]byte, err error) {
+	mac := hmac.New(sha512.New, []byte("Bitcoin seed"))
+	mac.Write(seed)
+	sum := mac.Sum(nil)
+	defer clear(sum)
+	key, err = NewPrivateKey(sum[:Size])
+	return key, [Size]byte(sum[Size:]), err
+}
+
+// Derive follows a BIP-32 path from k and its chain code. It returns a new key even for an empty path, and the caller wipes it.
+func (k *PrivateKey) Derive(chainCode [Size]byte, path []uint32) (*PrivateKey, [Size]byte, error) {
+	child := new(PrivateKey)
+	child.d.Set(&k.d)
+	for _, index := range path {
+		if !child.descend(&chainCode, index) {
+			child.Wipe()
+			return nil, [Size]byte{}, ErrChild
+		}
+	}
+	return child, chainCode, nil
+}
+
+// descend replaces k and its chain code by those of a child: CKDpriv of BIP-32.
+func (k *PrivateKey) descend(chainCode *[Size]byte, index uint32) (valid bool) {
+	mac := hmac.New(sha512.New, chainCode[:])
+	if index >= Hardened {
+		secret := k.d.Bytes()
+		defer clear(secret)
+		mac.Write([]byte{0})
+		mac.Write(secret)
+	} else {
+		mac.Write(k.CompressedPublicKey())
+	}
+	mac.Write(binary.BigEndian.AppendUint32(nil, index))
+	sum := mac.Sum(nil)
+	defer clear(sum)
+	copy(chainCode[:], sum[Size:])
+	return k.add((*[Size]byte)(sum))
+}
+
+// add adds a big-endian number to the key. It fails for a number from n up, and for a sum of zero.
+func (k *PrivateKey) add(number *[Size]byte) (valid bool) {
+	var tweak curve.Scalar
+	defer tweak.Zero()
+	_, reduced := tweak.SetBytes(number)
+	return reduced|k.d.Add(&k.d, &tweak).IsZero() == 0
+}
+
+// CompressedPublicKey returns the 33 bytes of SEC 1 §2.3.3.
+func (k *PrivateKey) CompressedPublicKey() []byte {
+	return curve.NewIdentityPoint().ScalarBaseMult(&k.d).CompressedBytes()
+}
+
+// Bytes returns a copy of the big-endian scalar, which the caller wipes. It is for importing and recovering a key outside a node.
+func (k *PrivateKey) Bytes() []byte { return k.d.Bytes() }

@@ -1,0 +1,115 @@
+package bitcoin
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/btcsuite/btcd/btcec/v2/schnorr"
+	"github.com/btcsuite/btcd/btcutil"
+	"github.com/btcsuite/btcd/chaincfg"
+	"github.com/btcsuite/btcd/txscript"
+
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+)
+
+// Network decides how addresses and keys are written. A signature is valid on whichever network has its inputs.
+type Network string
+
+// The networks.
+const (
+	Mainnet Network = "mainnet"
+	Testnet Network = "testnet"
+	Signet  Network = "signet"
+	Regtest Network = "regtest"
+)
+
+var networks = map[Network]*chaincfg.Params{
+	Mainnet: &chaincfg.MainNetParams, Testnet: &chaincfg.TestNet3Params, Signet: &chaincfg.SigNetParams, Regtest: &chaincfg.RegressionNetParams,
+}
+
+// ParseNetwork checks a network's name.
+func ParseNetwork(name string) (Network, error) {
+	if networks[Network(name)] == nil {
+		return "", invalid("network", "%.20q is not mainnet, testnet, signet or regtest", name)
+	}
+	return Network(name), nil
+}
+
+// Script is the kind of a wallet's addresses.
+type Script string
+
+// The kinds of address.
+const (
+	P2WPKH  Script = "p2wpkh"  // BIP-84
+	Taproot Script = "taproot" // BIP-86: a key, and no script path
+)
+
+// ParseScript checks the name of a kind of address.
+func ParseScript(name string) (Script, error) {
+	if s := Script(name); s == P2WPKH || s == Taproot {
+		return s, nil
+	}
+	return "", invalid("script", "%.20q is not p2wpkh or taproot", name)
+}
+
+// AccountPath is the first account of BIP-84 or BIP-86.
+func AccountPath(n Network, s Script) hd.Path {
+	path := hd.Path{hd.Hardened + 84, hd.Hardened, hd.Hardened}
+	if s == Taproot {
+		path[0] = hd.Hardened + 86
+	}
+	if n != Mainnet {
+		path[1]++
+	}
+	return path
+}
+
+// maxAddress is the longest string of BIP-173.
+const maxAddress = 90
+
+// ParseAddress returns an address in the spelling of Output.Address.
+func ParseAddress(n Network, text string) (string, error) {
+	if _, err := ParseNetwork(string(n)); err != nil {
+		return "", err
+	}
+	if len(text) <= maxAddress {
+		if decoded, err := btcutil.DecodeAddress(text, networks[n]); err == nil {
+			script, _ := txscript.PayToAddrScript(decoded) // without a script there is no address below
+			// Writing it back refuses other networks, bare public keys and witness programs that the library misreads.
+			if address := n.address(script); address != "" && bytes.EqualFold([]byte(address), []byte(text)) {
+				return address, nil
+			}
+		}
+	}
+	return "", invalid("address", "%.90q is not an address on %s", text, n)
+}
+
+var addressClasses = []txscript.ScriptClass{
+	txscript.PubKeyHashTy, txscript.ScriptHashTy, txscript.WitnessV0PubKeyHashTy, txscript.WitnessV0ScriptHashTy, txscript.WitnessV1TaprootTy,
+}
+
+// address returns the empty string for a script that has none.
+func (n Network) address(script []byte) string {
+	class, addresses, _, err := txscript.ExtractPkScriptAddrs(script, networks[n])
+	if err != nil || len(addresses) != 1 || !slices.Contains(addressClasses, class) {
+		return ""
+	}
+	return addresses[0].EncodeAddress()
+}
+
+// Wallet is the public side of a Bitcoin wallet. Network and Script must be among the constants.
+type Wallet struct {
+	Account *hd.Account
+	Network Network
+	Script  Script
+}
+
+// Address returns the address of one of the wallet's keys.
+func (w Wallet) Address(c hd.Child) string { return w.Network.address(w.script(c)) }
+
+func (w Wallet) script(c hd.Child) []byte {
+	if w.Script == Taproot {
+		return append([]byte{txscript.OP_1, txscript.OP_DATA_32}, schnorr.SerializePubKey(txscript.ComputeTaprootKeyNoScript(c.PublicKey))...)
+	}
+	return append([]byte{txscript.OP_0, txscript.OP_DATA_20}, btcutil.Hash160(c.PublicKey.SerializeCompressed())...)
+}

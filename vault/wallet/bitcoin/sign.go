@@ -1,0 +1,76 @@
+package bitcoin
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/btcsuite/btcd/btcec/v2/schnorr"
+	"github.com/btcsuite/btcd/txscript"
+	"github.com/btcsuite/btcd/wire"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/k256"
+)
+
+// hash computes what each input signs: BIP-143 for P2WPKH, and BIP-341 for Taproot.
+func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
+	tx := s.packet.tx
+	shared := txscript.NewTxSigHashes(tx, coins)
+	for i, in := range s.Inputs {
+		var digest []byte
+		var err error
+		if coin := coins.FetchPrevOutput(tx.TxIn[i].PreviousOutPoint); script == Taproot {
+			digest, err = txscript.CalcTaprootSignatureHash(shared, in.sighash, tx, i, coins)
+		} else {
+			digest, err = txscript.CalcWitnessSigHash(coin.PkScript, shared, in.sighash, tx, i, coin.Value)
+		}
+		if err != nil {
+			return invalid(s.packet.inputs[i].name, "%v", err)
+		}
+		signing := in.key.Signing([32]byte(digest))
+		signing.Taproot = script == Taproot
+		s.signings = append(s.signings, signing)
+	}
+	return nil
+}
+
+// Signings returns what the token must sign, one for each input.
+func (s *Spend) Signings() []hsm.ChildInput { return slices.Clone(s.signings) }
+
+// Signed takes the signatures of Signings. It returns the binary PSBT with them added and nothing else changed, and the finished
+// transaction.
+func (s *Spend) Signed(signatures [][]byte) (psbt, transaction []byte, err error) {
+	if len(signatures) != len(s.Inputs) {
+		return nil, nil, fmt.Errorf("there are %d signatures for %d inputs", len(signatures), len(s.Inputs))
+	}
+	tx, inputs := s.packet.tx.Copy(), slices.Clone(s.packet.inputs)
+	for i, signature := range signatures {
+		var added entry
+		if added, tx.TxIn[i].Witness, err = s.Inputs[i].attach(signature, s.signings[i].Taproot); err != nil {
+			return nil, nil, err
+		}
+		inputs[i] = inputs[i].with(added)
+	}
+	var final bytes.Buffer
+	if err := tx.Serialize(&final); err != nil {
+		return nil, nil, err
+	}
+	return encodePSBT(slices.Concat([]section{s.packet.global}, inputs, s.packet.outputs)), final.Bytes(), nil
+}
+
+// attach returns a signature as an entry of the PSBT, and as a witness.
+func (in Input) attach(signature []byte, taproot bool) (entry, wire.TxWitness, error) {
+	switch {
+	case taproot && len(signature) == schnorr.SignatureSize:
+		if in.sighash != txscript.SigHashDefault {
+			signature = append(slices.Clone(signature), byte(in.sighash))
+		}
+		return entry{[]byte{inTaprootSignature}, signature}, wire.TxWitness{signature}, nil
+	case !taproot && len(signature) == 2*k256.Size+1:
+		der := k256.Signature{R: [k256.Size]byte(signature), S: [k256.Size]byte(signature[k256.Size:])}.DER()
+		signature, key := append(der, byte(in.sighash)), in.key.PublicKey.SerializeCompressed()
+		return entry{append([]byte{inPartialSignature}, key...), signature}, wire.TxWitness{signature, key}, nil
+	}
+	return entry{}, nil, fmt.Errorf("the token's signature for %s has %d bytes", in.Outpoint, len(signature))
+}
