@@ -56,15 +56,16 @@ func TestSignInputValidate(t *testing.T) {
 // TestAlgorithms: the names are what catalogs hold.
 func TestAlgorithms(t *testing.T) {
 	want := map[hsm.Family]string{
-		hsm.FamilyCipher:      "aes-128-gcm aes-256-gcm",
-		hsm.FamilyMAC:         "hmac-sha256 hmac-sha384 hmac-sha512",
-		hsm.FamilySign:        "ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 ed25519 rsa-2048 rsa-3072 rsa-4096 ml-dsa-44 ml-dsa-65 ml-dsa-87",
+		hsm.FamilyCipher: "aes-128-gcm aes-256-gcm",
+		hsm.FamilyMAC:    "hmac-sha256 hmac-sha384 hmac-sha512",
+		hsm.FamilySign: "ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 ed25519 rsa-2048 rsa-3072 rsa-4096 ml-dsa-44 ml-dsa-65 ml-dsa-87" +
+			" bip32-secp256k1",
 		hsm.FamilyDecrypt:     "rsa-2048-oaep rsa-3072-oaep rsa-4096-oaep",
 		hsm.FamilyAgree:       "ecdh-p256 ecdh-x25519",
 		hsm.FamilyDecapsulate: "ml-kem-768",
 	}
 	got := make(map[hsm.Family][]string)
-	notApproved := []hsm.Algorithm{hsm.ECDSASecp256k1, hsm.ECDHX25519}
+	notApproved := []hsm.Algorithm{hsm.ECDSASecp256k1, hsm.ECDHX25519, hsm.BIP32Secp256k1}
 	for _, a := range hsm.Algorithms() {
 		got[a.Family()] = append(got[a.Family()], string(a))
 		secret := a.Family() == hsm.FamilyCipher || a.Family() == hsm.FamilyMAC

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/console"
+	"github.com/conclave-vault/conclave/transport/ethereum"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/rest"
@@ -35,6 +36,7 @@ func New(cfg pipeline.Config, health *Health) *Server {
 			Prefix: transit.Prefix, Handler: transit.New(p.Client(), ready), Refuse: transit.Refuse,
 			Authorization: transit.Authorization, Probe: transit.Probe,
 		},
+		pipeline.Route{Prefix: ethereum.Prefix, Handler: ethereum.New(p.Client()), Refuse: ethereum.Refuse},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},
 		pipeline.Route{Prefix: console.Prefix, Handler: web, Refuse: web.Refuse, Authorization: web.Authorization, Linkable: true},
 		pipeline.Route{Prefix: "/", Handler: s.pages(), Refuse: rest.Refuse, Probe: isHealthCheck},

@@ -85,7 +85,7 @@ func TestGate(t *testing.T) {
 			t.Errorf("opening %s under another name: %v", row.Algorithm, err)
 		}
 	}
-	if want := []hsm.Algorithm{hsm.ECDSASecp256k1, hsm.ECDHX25519}; !slices.Equal(refused, want) {
+	if want := []hsm.Algorithm{hsm.ECDSASecp256k1, hsm.ECDHX25519, hsm.BIP32Secp256k1}; !slices.Equal(refused, want) {
 		t.Errorf("refused are %v, want %v", refused, want)
 	}
 }

@@ -121,7 +121,7 @@ func known(t *testing.T, alg hsm.Algorithm) knownKey {
 		return knownEC(t, alg, elliptic.P384())
 	case hsm.ECDSAP521:
 		return knownEC(t, alg, elliptic.P521())
-	case hsm.ECDSASecp256k1:
+	case hsm.ECDSASecp256k1, hsm.BIP32Secp256k1:
 		return knownKey{unhex(t, secp256k1KAT), spki(t, alg, unhex(t, secp256k1G))}
 	case hsm.Ed25519:
 		_, key, err := ed25519.GenerateKey(rand.Reader)

@@ -158,7 +158,7 @@ func signVariants(t *testing.T, r *rig, alg hsm.Algorithm) {
 func narrow(alg hsm.Algorithm, in hsm.SignInput, spki, signature []byte) bool {
 	scheme := in.For(alg)
 	switch {
-	case alg == hsm.ECDSASecp256k1 && scheme == hsm.SchemeECDSASHA256:
+	case (alg == hsm.ECDSASecp256k1 || alg == hsm.BIP32Secp256k1) && scheme == hsm.SchemeECDSASHA256:
 		parsed, err := k1ecdsa.ParseDERSignature(signature)
 		if err != nil {
 			return false

@@ -32,7 +32,7 @@ func TestMaterialIsStandard(t *testing.T) {
 		if _, err := hsm.ParsePublicKey(alg, spki); err != nil {
 			t.Errorf("%s: %v", alg, err)
 		}
-		if _, known := draftForms[alg]; known || alg == hsm.ECDSASecp256k1 {
+		if _, known := draftForms[alg]; known || alg == hsm.ECDSASecp256k1 || alg == hsm.BIP32Secp256k1 {
 			continue
 		}
 		key, err := x509.ParsePKCS8PrivateKey(der)

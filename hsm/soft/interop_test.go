@@ -87,6 +87,7 @@ var opensslKeys = map[hsm.Algorithm][]string{
 	hsm.ECDSAP384:      ecArgs("P-384"),
 	hsm.ECDSAP521:      ecArgs("P-521"),
 	hsm.ECDSASecp256k1: ecArgs("secp256k1"),
+	hsm.BIP32Secp256k1: ecArgs("secp256k1"),
 	hsm.Ed25519:        {"-algorithm", "ED25519"},
 	hsm.RSA2048:        rsaArgs("2048"),
 	hsm.RSA3072:        rsaArgs("3072"),

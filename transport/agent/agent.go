@@ -1,5 +1,5 @@
 // Package agent offers the API to programs on one machine, without TLS and without credentials. It passes each call on through a client, which has both,
-// and which goes to another node when one fails. REST, Vault's API and gRPC share one listener.
+// and which goes to another node when one fails. REST, Vault's API, Ethereum's JSON-RPC and gRPC share one listener.
 //
 // The agent authenticates nobody: the listener's owner decides who reaches it. It answers nothing from memory, so a revocation holds here as everywhere.
 // Of a batch it asks for each item by itself: those that the cluster gave out before a revocation reach the program when the batch ends.
@@ -8,6 +8,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/ethereum"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rest"
 	"github.com/conclave-vault/conclave/transport/transit"
@@ -38,6 +40,8 @@ const (
 func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(method string) bool) error {
 	r := relay{c, offered}
 	rpc, web, vault := grpc.NewServer(grpc.UnknownServiceHandler(r.answer)), rest.New(r), transit.New(r, r.ready)
+	signer := ethereum.New(r)
+	l = ipcListener{l, func(in io.Reader, out io.Writer) { signer.ServeStream(ctx, in, out) }}
 	server := &http.Server{ReadTimeout: readTimeout, Protocols: new(http.Protocols), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		switch {
@@ -45,6 +49,8 @@ func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(m
 			rpc.ServeHTTP(w, r)
 		case strings.HasPrefix(r.URL.Path, transit.Prefix):
 			vault.ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, ethereum.Prefix):
+			signer.ServeHTTP(w, r)
 		default:
 			web.ServeHTTP(w, r)
 		}

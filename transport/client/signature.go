@@ -85,6 +85,8 @@ var suites = []suite{
 	{"ecdsa-p521", "ecdsa-sha512", "ES512", sha512.New, 66},
 	{"ecdsa-secp256k1", "ecdsa-sha256", "ES256K", sha256.New, 32},
 	{"ecdsa-secp256k1", recoverable, "", sha256.New, 0},
+	{"bip32-secp256k1", "ecdsa-sha256", "", sha256.New, 32},
+	{"bip32-secp256k1", recoverable, "", sha256.New, 0},
 	{"rsa", "rsa-pss-sha256", "PS256", sha256.New, 0},
 	{"rsa", "rsa-pss-sha384", "PS384", sha512.New384, 0},
 	{"rsa", "rsa-pss-sha512", "PS512", sha512.New, 0},

@@ -46,6 +46,8 @@ type Request struct {
 	Rehearsal bool `cbor:"5,keyasint,omitempty"`
 	// Since are rosters after Chain, where files know them that are newer than the backup. Their nodes are given up, too.
 	Since []fsm.Roster `cbor:"6,keyasint,omitempty"`
+	// Wallets turn a Rehearsal into the recovery of these wallets' private keys. Nothing begins then either.
+	Wallets []fsm.KeyName `cbor:"80,keyasint,omitempty"`
 }
 
 // Answer is one custodian's.
@@ -156,7 +158,7 @@ func (r Request) check() error {
 	case r.Rehearsal && r.Generation == 0:
 		return errors.New("only a backup is rehearsed")
 	}
-	return fsm.ValidReason(r.Begin.Reason)
+	return errors.Join(r.checkWallets(), fsm.ValidReason(r.Begin.Reason))
 }
 
 // Timely tells whether the request still counts, by the clock of this machine. Nobody gets a signature that counts longer than Lifetime. ErrRequest.
@@ -203,6 +205,9 @@ func (r Request) Describe() string {
 	var out strings.Builder
 	say := func(what, format string, args ...any) {
 		fmt.Fprintf(&out, "  %-13s%s\n", what, fmt.Sprintf(format, args...))
+	}
+	if len(r.Wallets) > 0 {
+		return r.describeWallets()
 	}
 	if r.Rehearsal {
 		fmt.Fprintf(&out, "A rehearsal: machine %s is to open a backup of cluster %s, and to look whether every key in it opens\n", r.Node().ID, r.Roster().ClusterID)
@@ -262,6 +267,9 @@ func (r Request) info(who fsm.CustodianName) ceremony.Info {
 	id, what := sha256.Sum256(fsm.EpochMessage(r.Begin)), "epoch-"
 	if r.Rehearsal {
 		what = "rehearsal-"
+	}
+	if len(r.Wallets) > 0 {
+		id, what = sha256.Sum256(fmt.Appendf(id[:], "%q", r.Wallets)), "wallets-"
 	}
 	return ceremony.Info{
 		ClusterID: r.Roster().ClusterID, Ceremony: fsm.CeremonyID(what + hex.EncodeToString(id[:])), Node: r.Node().ID, Custodian: who, Purpose: ceremony.PurposeShare,

@@ -62,7 +62,7 @@ func bareSign(a hsm.Algorithm, message []byte) (func() error, error) {
 		return bareECDSA(a, elliptic.P384(), message)
 	case hsm.ECDSAP521:
 		return bareECDSA(a, elliptic.P521(), message)
-	case hsm.ECDSASecp256k1:
+	case hsm.ECDSASecp256k1, hsm.BIP32Secp256k1:
 		key, err := secp256k1.GeneratePrivateKey()
 		return func() error {
 			digest := sha256.Sum256(message)

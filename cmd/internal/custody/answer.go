@@ -32,7 +32,7 @@ func answerCommand(env Env) *cobra.Command {
 			"It also asks if your identity file knows of nodes that joined after the request's state was saved, or if you have already " +
 			"signed for a new epoch on another node.\n\n" +
 			"For a rehearsal (conclave restore --rehearse), it signs nothing and only gives your share to that machine. Such an answer " +
-			"cannot start a cluster.\n\n" +
+			"cannot start a cluster. The same holds for \"conclave wallet recover\", which takes wallets' private keys from a backup.\n\n" +
 			"In scripts, answer with --fingerprint, --give-up, --instead-of and, if the request requires it, --complete. The command does " +
 			"not contact a cluster.",
 		Args: cobra.ExactArgs(1),

@@ -43,6 +43,8 @@ type Restoration struct {
 	saved backup.Manifest
 	later []later
 	tell  Progress
+
+	wallets []fsm.KeyName // whose keys a request is for
 }
 
 // Open checks a backup and the later logs, and opens the new node's token. The caller closes the result.
@@ -206,6 +208,7 @@ func (r *Restoration) Request(reason string, complete, rehearsal bool, out strin
 		Epoch: r.latest() + 1, Base: r.saved.Index, Size: r.saved.Log.Size, Root: r.saved.Log.Root, Complete: complete, Known: r.known(), Files: r.files(), Reason: reason, Newcomer: &n,
 		Roster: nextRoster(r.saved.Rosters, n.RosterNode()), Expires: expiry(),
 	}}
+	q.Wallets = r.wallets
 	if err := datadir.KeepRequest(r.cfg.DataDir, q); err != nil {
 		return epoch.Request{}, err
 	}

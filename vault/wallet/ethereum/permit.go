@@ -22,7 +22,7 @@ func allowances(primaryType string, contract Address, message value) ([]Allowanc
 	}
 	permit2 := func(list value) {
 		entries := list.items
-		if list.members != nil || !list.given() {
+		if _, err := list.array(); err != nil {
 			entries = []value{list}
 		}
 		for _, entry := range entries {

@@ -32,8 +32,8 @@ func agentCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "agent", Short: "Serve the API on a Unix socket for programs that have no credential", Args: cobra.NoArgs,
 		Long: `Run an agent that calls the cluster with your token or certificate, and renews it before it expires. Programs on this
-machine connect to the socket with REST or gRPC, without TLS. Anyone who can open the socket acts as you, but cannot create, renew
-or revoke credentials. The agent runs in the foreground.`,
+machine connect to the socket with REST, gRPC or Ethereum's JSON-RPC, without TLS. Anyone who can open the socket acts as you, but
+cannot create, renew or revoke credentials. The agent runs in the foreground.`,
 		Example: "  conclave agent --token-file shop.token --socket /run/shop/conclave.sock",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			brief, cancel := context.WithTimeout(cmd.Context(), 3*time.Second) // without a quorum it may still have to decrypt

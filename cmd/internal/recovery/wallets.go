@@ -1,0 +1,182 @@
+package recovery
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/k256"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
+	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// RecoveredWallet identifies a wallet whose private key was written.
+type RecoveredWallet struct {
+	Wallet  fsm.KeyName `json:"wallet"`
+	Chain   string      `json:"chain"`
+	Address string      `json:"address"` // of an HD wallet: at the path 0/0
+}
+
+// walletSecrets is one wallet in the file.
+type walletSecrets struct {
+	RecoveredWallet
+	Keys        []addressKey `json:"keys,omitempty"`        // Ethereum
+	XPrv        string       `json:"xprv,omitempty"`        // Ethereum, HD: the account's
+	Descriptors []string     `json:"descriptors,omitempty"` // Bitcoin
+	Electrum    string       `json:"electrum,omitempty"`    // Bitcoin, P2WPKH
+}
+
+type addressKey struct {
+	Path       string `json:"path,omitempty"`
+	Address    string `json:"address"`
+	PrivateKey string `json:"private_key"`
+}
+
+// RequestWallets writes a request that tells the custodians which wallets' keys are to be taken from the backup.
+func (r *Restoration) RequestWallets(names []fsm.KeyName, reason, out string) (epoch.Request, error) {
+	r.wallets = names
+	return r.Request(reason, false, true, out)
+}
+
+// RecoverWallets writes the private keys of the requested wallets to the new file out. An Ethereum HD wallet gets the keys at the
+// given paths besides its xprv. After a failure the answers stay usable, so that a full disk does not cost another ceremony. After
+// success this machine can no longer open them.
+func (r *Restoration) RecoverWallets(names []fsm.KeyName, paths []hd.Path, files []string, out string) ([]RecoveredWallet, error) {
+	state, master, err := r.openForWallets(names, files)
+	defer master.Wipe()
+	if err != nil {
+		return nil, err
+	}
+	var found []RecoveredWallet
+	var secrets []walletSecrets
+	for _, name := range names {
+		w, err := recoverWallet(state, master, name, paths)
+		if err != nil {
+			return nil, err
+		}
+		found, secrets = append(found, w.RecoveredWallet), append(secrets, w)
+	}
+	text, err := json.MarshalIndent(secrets, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	text = append(text, '\n')
+	defer clear(text)
+	if err := wholefile.Create(out, text, 0o600); err != nil {
+		return nil, err
+	}
+	return found, r.wipe()
+}
+
+// openForWallets returns the backup's state and its master, which the caller wipes.
+func (r *Restoration) openForWallets(names []fsm.KeyName, files []string) (state *fsm.State, master *hsm.Master, err error) {
+	q, err := waitingRequest(r.cfg.DataDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := r.same(q); err != nil {
+		return nil, nil, err
+	}
+	for _, name := range names {
+		if !slices.Contains(q.Wallets, name) {
+			return nil, nil, kind.New(kind.Denied, fmt.Sprintf("the custodians were not asked for the wallet %q: make a new request", name), nil)
+		}
+	}
+	answers, err := readAnswers(files)
+	if err == nil {
+		err = q.Enough(answers)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	content, _, err := r.open(q, answers, func(secret ceremony.Secret) (err error) {
+		master, err = hsm.DeriveMaster(secret, r.saved.Cluster, r.saved.Master.Generation)
+		return err
+	})
+	if err == nil {
+		state, err = content.State()
+	}
+	return state, master, err
+}
+
+func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths []hd.Path) (walletSecrets, error) {
+	key, _ := state.Key(name)
+	wallet := state.Wallets().Of(name)
+	if wallet == nil || len(key.Versions) == 0 || len(key.Versions[0].Blob) == 0 {
+		return walletSecrets{}, kind.New(kind.NotFound, fmt.Sprintf("the backup has no wallet %q, or its key was already destroyed", name), nil)
+	}
+	version := key.Versions[0] // a wallet never rotates
+	private, err := unwrapWallet(state, master, guard.Wrapped(state.ClusterID(), key, version))
+	if err != nil {
+		return walletSecrets{}, fmt.Errorf("wallet %s: %w", name, err)
+	}
+	defer private.Wipe()
+	// Every index is allowed: the declared range may have grown since the backup.
+	account, err := hd.NewAccount(version.PublicKey, wallet.Account.Extended, hd.Hardened)
+	if err != nil {
+		return walletSecrets{}, err
+	}
+	secret, err := account.WithSecret(private)
+	if err != nil {
+		return walletSecrets{}, err
+	}
+	first, err := account.Child("")
+	if err != nil {
+		return walletSecrets{}, err
+	}
+	w := walletSecrets{RecoveredWallet: RecoveredWallet{Wallet: name, Chain: string(wallet.Account.Chain)}}
+	if w.Chain == "bitcoin" {
+		coins := bitcoin.Wallet{Account: account, Network: bitcoin.Network(wallet.Account.Network), Script: bitcoin.Script(wallet.Account.Script)}
+		recovered, err := coins.Recover(secret)
+		w.Address, w.Descriptors, w.Electrum = coins.Address(first), recovered.Descriptors, recovered.Electrum
+		return w, err
+	}
+	w.Address = ethereum.AddressOf(first).String()
+	if account.HD() {
+		w.XPrv = secret.ExtendedPrivate(hd.XPrv)
+	}
+	if !account.HD() || len(paths) == 0 {
+		paths = []hd.Path{first.Path}
+	}
+	w.Keys, err = addressKeys(secret, paths)
+	return w, err
+}
+
+// unwrapWallet also finds a key that a rotation of the master had not reached yet.
+func unwrapWallet(state *fsm.State, master *hsm.Master, k hsm.WrappedKey) (*k256.PrivateKey, error) {
+	if k.Binding.Generation == master.Generation {
+		return soft.RecoverSecp256k1(master, k)
+	}
+	former, err := ceremony.OpenFormer(master, state.Rotation().Former)
+	if err != nil {
+		return nil, fmt.Errorf("it is wrapped under the previous master key, which cannot be recovered: %w", err)
+	}
+	defer former.Wipe()
+	return soft.RecoverSecp256k1(former, k)
+}
+
+func addressKeys(secret hd.Secret, paths []hd.Path) (keys []addressKey, err error) {
+	for _, path := range paths {
+		child, err := secret.At(path)
+		if err != nil {
+			return nil, kind.New(kind.InvalidArgument, err.Error(), nil)
+		}
+		scalar, err := secret.Scalar(child)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, addressKey{child.Path.String(), ethereum.AddressOf(child).String(), hex.EncodeToString(scalar)})
+		clear(scalar)
+	}
+	return keys, nil
+}

@@ -1,0 +1,35 @@
+package soft
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/k256"
+)
+
+// RecoverSecp256k1 unwraps a wallet's key for custodians who have reconstructed the master outside any token, whichever backend made
+// the key. A node cannot call it, because its tokens never return a master. The caller wipes the key.
+func RecoverSecp256k1(m *hsm.Master, k hsm.WrappedKey) (*k256.PrivateKey, error) {
+	a := algorithms[k.Binding.Algorithm]
+	if !a.curve.Equal(oidSecp256k1) {
+		return nil, fmt.Errorf("%w: recovering a key for %s", hsm.ErrUnsupported, k.Binding.Algorithm)
+	}
+	r := new(region)
+	defer r.close()
+	s, err := openSession(m, r)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Shut()
+	material, err := s.unwrapKey(k)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(material)
+	scalar, public, err := a.parse(material)
+	if err != nil || !bytes.HasSuffix(k.Binding.PublicKey, public) {
+		return nil, errMaterial
+	}
+	return k256.NewPrivateKey(scalar)
+}

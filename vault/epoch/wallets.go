@@ -1,0 +1,42 @@
+package epoch
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// maxWallets keeps the list short enough for custodians to read.
+const maxWallets = 64
+
+func (r Request) checkWallets() error {
+	if len(r.Wallets) > maxWallets || len(r.Wallets) > 0 && !r.Rehearsal {
+		return fmt.Errorf("it names more than %d wallets, or asks for wallets and for a new epoch", maxWallets)
+	}
+	for _, name := range r.Wallets {
+		if err := fsm.ValidKeyName(string(name)); err != nil { // custodians read it
+			return err
+		}
+	}
+	return nil
+}
+
+func (r Request) describeWallets() string {
+	const indent = "               "
+	lines := []string{
+		fmt.Sprintf("Machine %s is to take the private keys of wallets from a backup of cluster %s", r.Node().ID, r.Roster().ClusterID),
+		"  why          " + quote.Block(r.Begin.Reason, 60, indent+" "),
+	}
+	for _, name := range r.Wallets {
+		lines = append(lines, "  wallet       "+string(name))
+	}
+	return strings.Join(append(lines,
+		fmt.Sprintf("  with         a backup, up to entry %d of %s", r.Begin.Base, r.Until),
+		"  result       a file with which anyone can spend these wallets' funds, without rules, limits or approvals",
+		"  your share   goes to this machine alone. With enough shares, whoever controls it can also take every other key in the backup",
+		fmt.Sprintf("  until        %s", r.Begin.Expires),
+		"  fingerprint  "+r.Node().Fingerprint().Spoken("\n"+indent),
+		""), "\n")
+}
