@@ -38,6 +38,8 @@ const (
 	OpIssue         Action = "key.issue"
 	OpIssueCA       Action = "key.issue-ca"
 	OpSignStatus    Action = "key.sign-status"
+	OpSignTransfer  Action = "key.sign-transfer"
+	OpSignRescue    Action = "key.sign-rescue"
 	OpSealFactor    Action = "key.seal-factor"
 	OpOpenFactor    Action = "key.open-factor"
 )
@@ -263,6 +265,10 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"key.delete-template", "delete a template", Administrators, Restricts | Rescues | Officers, "", 0, 134, DeleteTemplate{}},
 	{"key.revoke-issued", "revoke a certificate that a key has issued", Administrators, Restricts | Rescues | Officers, "", 0, 135, RevokeIssued{}},
 	{"key.withdraw", "revoke a certificate that you requested", Everybody, Restricts | Foreseen, "", 0, 136, WithdrawIssued{}},
+	{"key.set-rules", "replace a wallet's rules", Administrators, Restricts | Officers | Mends | Level2, "update", 0, 192, SetWalletRules{}},
+	{"key.release-wallet", "release a wallet that has been held since a new epoch began",
+		Administrators, Officers | Level2, "", 0, 193, ReleaseWallet{}},
+	{"key.backed-up", "record that wallets are in a backup", Members, Reported | Level2, "", 0, 194, RecordWalletBackup{}},
 	{"key.mount", "enable, tune or disable a mount of Vault's API", Administrators, Grows | Operators | Level2, "", 0, 170, SetMount{}},
 	{"key.due", "run the scheduled action of a key, a token or a ceremony", Leaders, Restricts | Reported, "", 0, 35, ExecuteDue{}},
 	{"key.erased", "record that a node has erased a destroyed version", Members, Reported, "", 0, 36, RecordErasure{}},
@@ -291,6 +297,10 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 		Issue{}},
 	{OpIssueCA, "sign a CA certificate", Administrators, NeedsMaster | Counted | Grows, ApprovalUse, protects, 131, IssueCA{}},
 	{OpSignStatus, "sign an issuer's revocation data", Nodes, NeedsMaster, "", protects, 0, nil},
+	{OpSignTransfer, "sign a transaction or a message that a wallet's rules allow",
+		KeyUsers, NeedsMaster | Counted | Grows | Level2, ApprovalUse, protects, 190, SignTransfer{}},
+	{OpSignRescue, "sign a transfer from a compromised or deactivated wallet to its rescue address",
+		KeyUsers, NeedsMaster | Counted | Level2, ApprovalUse, rescues, 191, SignRescue{}},
 	{OpSealFactor, "encrypt the secret of a second factor", Nodes, NeedsMaster, "", protects, 0, nil},
 	{OpOpenFactor, "decrypt the secret of a second factor, to check a code", Nodes, NeedsMaster, "", processes, 0, nil},
 	{OpExport, "export a key, wrapped for a recipient", Administrators, NeedsMaster | Counted | Replaces, "export", exports, 51, ExportKey{}},
@@ -418,6 +428,8 @@ func (d *Deed) Scoped() bool { return d.Action.On() == "key" || d.Action.On() ==
 var grantedAs = map[Action]Action{
 	OpEncryptPublic: OpEncrypt, "key.import-public": "key.import", "key.rotate-public": "key.rotate", "key.import-version": "key.rotate", ActionDeactivate: ActionRevoke, ActionCompromise: ActionRevoke,
 	"key.mount": "key.create",
+
+	OpSignTransfer: OpSign, OpSignRescue: OpSign,
 }
 
 // Granted is the name by which grants know the action.

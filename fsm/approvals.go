@@ -130,12 +130,13 @@ func (as Approvals) For(d *Deed, c *Class) []Approval {
 	return slices.DeleteFunc(all, func(a Approval) bool { return a.Quorum == 0 })
 }
 
-// naming lists the rules of the cluster and of its classes that name a group.
+// naming lists the rules of the cluster, its classes and its wallets that name a group.
 func (as Approvals) naming(group string) []Approval {
 	all := slices.Clone(as.state.cluster.Approvals)
 	for _, c := range as.state.classes.Values() {
 		all = append(all, c.Approvals...)
 	}
+	all = append(all, as.state.Wallets().approvals()...)
 	return slices.DeleteFunc(all, func(a Approval) bool { return !slices.Contains(a.Groups, group) })
 }
 

@@ -266,7 +266,7 @@ func (c ChangeKey) checkReason(x *execution) (ChangeKey, error) {
 // demand: what takes a right away in an emergency needs nobody's approval; what cannot be undone, or gives back, may.
 func (c ChangeKey) demand(x *execution, k Key) error {
 	c.Action = c.meaning()
-	return x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action))
+	return cmp.Or(x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action)), c.confirmEmpty(x, k))
 }
 
 // concerns: a waiting version puts a suspended key into use again. That is refused (mayActivate), unless the suspended version was reported stolen.

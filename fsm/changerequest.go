@@ -160,7 +160,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 		}
 		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that
 	}
-	asked := x.entry.Command
+	asked := x.withTerms()
 	if c, ok := asked.(interface{ requested() Command }); ok {
 		asked = c.requested()
 	}
@@ -214,6 +214,8 @@ func (x *execution) named() (all []*Group) {
 		}
 	case RequireApproval:
 		names = c.Rule.Groups
+	case SetWalletRules:
+		names = []string{c.Rules.Approvers.Group}
 	case UpdateClass:
 		for _, a := range c.Class.Approvals {
 			names = append(names, a.Groups...)
@@ -437,6 +439,7 @@ func (c UseKey) apply(x *execution) error {
 
 func (c CreateKey) requested() Command {
 	c.ID, c.Material = "", Material{Exportable: c.Material.Exportable}
+	c.Wallet = c.Wallet.requested()
 	return c
 }
 

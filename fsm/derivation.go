@@ -47,6 +47,8 @@ func (c CreateKey) checkNoRotation(from origin) error {
 func (k Key) checkOwnPeriod() error {
 	switch {
 	case k.RotateEvery == 0:
+	case k.Wallet != "":
+		return k.errWalletRotation()
 	case k.NoRotation:
 		return k.errNoRotation()
 	case k.Derivation == DerivationConvergent:

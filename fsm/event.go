@@ -22,7 +22,10 @@ const maxRestriction = 48 << 10
 
 // SubjectKinds are the kinds of what events are about. A subject is a kind, a slash and a name, or "cluster".
 func SubjectKinds() []string {
-	return []string{"key", "node", "class", "certificate", "token", "authority", "ceremony", "custodian", "grant", "group", "request", "identity", "issued"}
+	return []string{
+		"key", "node", "class", "certificate", "token", "authority", "ceremony", "custodian", "grant", "group", "request", "identity", "issued",
+		"wallet",
+	}
 }
 
 // IsSubject reports whether an event can be about it.

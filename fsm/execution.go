@@ -32,6 +32,7 @@ type execution struct {
 func (x *execution) run() Result {
 	x.result = Result{Index: x.index}
 	x.state.requests.forget(x.state.now.Add(-RequestHorizon))
+	x.state.slide()
 	if _, none := x.entry.Command.(Ignored); none {
 		return x.result
 	}

@@ -86,7 +86,8 @@ func (c ImportVersion) apply(x *execution) error {
 
 // TakesImports reports whether ImportVersion can add to the key. Once a version was made here, its users rely on it that nobody knows the primary one.
 func (k *Key) TakesImports() bool {
-	return !k.PublicOnly && !k.Destroyed() && !slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return !v.Imported })
+	return !k.PublicOnly && k.Wallet == "" && !k.Destroyed() &&
+		!slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return !v.Imported })
 }
 
 // ImportPublicKey makes a key of which only the public half is here, because the private one is somebody else's: a partner's, to verify what

@@ -31,6 +31,8 @@ type CreateKey struct {
 	Issues       Issues        `cbor:"11,keyasint,omitempty"`
 	Derivation   Derivation    `cbor:"22,keyasint,omitempty" level:"2"`
 	NoRotation   bool          `cbor:"23,keyasint,omitempty" level:"2"` // see Key
+
+	Wallet *NewWallet `cbor:"70,keyasint,omitempty" level:"2"` // nil: the key is not a wallet
 }
 
 func (c CreateKey) key() KeyName                  { return c.Name }
@@ -48,7 +50,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := x.untainted(c.Material); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), x.notAWallet(c.Material)); err != nil {
 			return err
 		}
 	}
@@ -58,13 +60,14 @@ func (c CreateKey) make(x *execution, from origin) error {
 		PublicOnly: from.public, Issues: c.Issues, Derivation: c.Derivation, NoRotation: c.NoRotation,
 	}
 	x.state.names.Set(k.ID, k.Name)
+	c.Wallet.add(x, &k)
 	k.add(x, c, from)
 	return nil
 }
 
 // add stores a checked key with its first version, which is pre-active until a date of activation if one was given.
 func (k Key) add(x *execution, c CreateKey, from origin) {
-	detail := "algorithm=" + k.Algorithm + " class=" + k.Class + k.usersDetail() + k.derivationDetail()
+	detail := "algorithm=" + k.Algorithm + " class=" + k.Class + k.usersDetail() + k.derivationDetail() + c.Wallet.detail()
 	if !c.DeactivateAt.IsZero() {
 		detail += " deactivate_at=" + stamp(c.DeactivateAt)
 	}
@@ -127,7 +130,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, from), c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
 		return err
 	}
-	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
+	if err := cmp.Or(c.Wallet.check(x, c, from), x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
 		return err
 	}
 	if err := x.demandIf(slices.Contains(x.state.Concerned(c).Also, ActionGrant), approveGrant); err != nil {

@@ -44,6 +44,7 @@ var stops = [...]struct {
 	{keyDestroyed, attempt.ifDestroyed},
 	{publicOnly, attempt.ifPrivateKeyAbsent},
 	{always, attempt.byPurpose},
+	{always, attempt.byWallet},
 	{always, attempt.ifInvalid},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
@@ -84,6 +85,7 @@ type attempt struct {
 	processingEndedAt Time // zero: the recipient period has not ended
 	name              KeyName
 	issues            Issues
+	wallet            Family
 	class             *Class    // nil: it is not known
 	lockdown          *Lockdown // if lockedDown
 	heldSince         Time      // if held
@@ -93,7 +95,7 @@ type attempt struct {
 func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) attempt {
 	a := attempt{
 		op: op, deed: op.Deed(), reason: reason,
-		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, issues: k.Issues, class: class,
+		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, issues: k.Issues, wallet: k.Wallet, class: class,
 	}
 	if v.Dates != nil {
 		a.processingEndedAt = v.Dates.ProcessingEndedAt
@@ -141,6 +143,9 @@ func (a attempt) ifPrivateKeyAbsent(p Permission) Permission {
 // byPurpose keeps issuers and ordinary keys apart.
 func (a attempt) byPurpose(Permission) Permission { return a.issues.permits(a.op) }
 
+// byWallet keeps wallets and other keys apart.
+func (a attempt) byWallet(Permission) Permission { return a.wallet.permits(a.op) }
+
 func (a attempt) ifInvalid(p Permission) Permission {
 	switch {
 	case a.class == nil:
@@ -165,7 +170,8 @@ func (a attempt) ifPaused(p Permission) Permission {
 // byState asks for approvals only where the state allows the use: otherwise no number of approvals helps.
 func (a attempt) byState(Permission) Permission {
 	p := a.inState(a.state)
-	p.Approval = p.Allowed && a.deed.Approval == ApprovalUse && a.class.Approval(ApprovalUse).Quorum > 0
+	// A wallet's command asks for the class's approvals itself, over the decoded transfer.
+	p.Approval = p.Allowed && a.wallet == "" && a.deed.Approval == ApprovalUse && a.class.Approval(ApprovalUse).Quorum > 0
 	return p
 }
 
@@ -249,6 +255,8 @@ func (a *attempt) inState(state KeyState) Permission {
 		return a.permitExport(state)
 	case rewraps:
 		return a.permitRewrap(state)
+	case rescues:
+		return a.permitRescue(state)
 	default:
 		return denyUse(CodeInvalid, "%q is not a key operation", clip(string(a.op)))
 	}

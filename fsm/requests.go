@@ -49,7 +49,7 @@ func urgent(c Command) bool {
 func (x *execution) admissibleRequest() error {
 	id := x.entry.RequestID
 	if id == "" {
-		if x.deed.Has(Reported) || x.alone {
+		if x.deed.Has(Reported) || x.alone || Repeatable(x.entry.Command) {
 			return nil
 		}
 		return invalid("a client's request needs a request id")

@@ -74,4 +74,5 @@ const (
 	verifies                   // checks with the public half
 	exports
 	rewraps
+	rescues // signs with a wallet that has ended
 )

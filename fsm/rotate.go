@@ -44,6 +44,8 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return refuse(CodeNotFound, "key %s does not have the id %s", k.Name, clip(string(c.ID)))
 	}
 	switch {
+	case k.Wallet != "":
+		return k.errWalletRotation()
 	case k.PublicOnly && !from.public:
 		return refuse(CodeInvalid, "the cluster has only the public key of %s, so its holder must rotate it: "+
 			"store their next public key (key rotate --public-file)", k.Name)
@@ -90,7 +92,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := cmp.Or(x.untainted(c.Material), k.refuseTwin(c.Material)); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), x.notAWallet(c.Material), k.refuseTwin(c.Material)); err != nil {
 			return err
 		}
 	}

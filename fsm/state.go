@@ -63,6 +63,12 @@ type State struct {
 	issuedEnds   sorted[string, *Issued] // derived: by the time at which they are forgotten
 	issuedCounts sorted[string, int]     // derived: for each identity, and for each public key that was stolen
 
+	wallets     sorted[KeyName, *Wallet]
+	spends      sorted[string, *spend]
+	withdrawals sorted[string, *withdrawal]
+	allowances  sorted[string, *Allowance]
+	windows     windowIndex // derived: of those three
+
 	mounts sorted[string, *Mount]
 
 	rosters    []Roster   // ascending
@@ -106,6 +112,10 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(23, func(s *State) *sorted[string, *formerSubject] { return &s.former }, func(f *formerSubject) string { return f.Subject }, nil),
 		table(30, func(s *State) *sorted[KeyName, *Issuer] { return &s.issuers }, func(i *Issuer) KeyName { return i.Key }, nil),
 		table(31, func(s *State) *sorted[string, *Issued] { return &s.issued }, (*Issued).ID, (*restoration).restoreIssued),
+		table(54, func(s *State) *sorted[KeyName, *Wallet] { return &s.wallets }, (*Wallet).id, (*restoration).restoreWallet),
+		table(55, func(s *State) *sorted[string, *spend] { return &s.spends }, (*spend).id, (*restoration).restoreSpend),
+		table(56, func(s *State) *sorted[string, *withdrawal] { return &s.withdrawals }, (*withdrawal).id, (*restoration).restoreWithdrawal),
+		table(57, func(s *State) *sorted[string, *Allowance] { return &s.allowances }, (*Allowance).id, (*restoration).restoreAllowance),
 		table(32, func(s *State) *sorted[string, *Taint] { return &s.lostTaints }, func(t *Taint) string { return string(t.Hash) }, nil),
 		table(45, func(s *State) *sorted[string, *Mount] { return &s.mounts }, func(m *Mount) string { return m.Folder }, nil),
 	}
@@ -122,7 +132,7 @@ func newState() *State {
 	s := &State{
 		byName: newKeyIndex(), names: newSorted[KeyID, KeyName](), parts: new(keyParts), access: new(accessIndex),
 		perClass: newSorted[string, int](), tainted: newSorted[string, reports](), schedule: newSchedule(), worn: newSorted[KeyID, Version](),
-		issuedEnds: newSorted[string, *Issued](), issuedCounts: newSorted[string, int](),
+		issuedEnds: newSorted[string, *Issued](), issuedCounts: newSorted[string, int](), windows: newWindows(),
 		requests: requests{perActor: newSorted[Actor, int](), urgentOrder: newSorted[uint64, requestKey]()},
 	}
 	for _, k := range kinds {
@@ -137,7 +147,7 @@ func (s *State) copy() *State {
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
 		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
-		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(),
+		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),
 	}
 	for _, k := range kinds {
 		k.copy(s, c)

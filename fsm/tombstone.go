@@ -110,6 +110,7 @@ func (k *Key) bury(s *State) {
 		if c := s.Classes().Record(old.Class); c != nil && c.Lease == LeaseAvailable {
 			s.leftAvailable = s.applied
 		}
+		s.forgetWallet(k.Name)
 		s.uses.Delete(k.ID)
 		s.worn.Delete(k.ID)
 		s.names.Delete(k.ID) // the entry points into the old record, which must be freed

@@ -17,6 +17,9 @@ func Words(c Command) []string {
 		r.Certificate.NotAfter = r.Certificate.NotAfter.Add(-warrant.Backdate)
 		c = r
 	}
+	if own, has := c.(interface{ words() []string }); has {
+		return own.words()
+	}
 	var all []string
 	words(&all, "", reflect.ValueOf(c))
 	return all
@@ -65,6 +68,8 @@ func wordFor(v reflect.Value) (string, bool) {
 		return fmt.Sprintf("%s=%q", value.Name, value.Value), true
 	case Rule:
 		return value.String(), true
+	case interface{ word() string }:
+		return value.word(), true
 	case Approval:
 		return value.Operation + ": " + value.Quota(), true
 	case [32]byte:

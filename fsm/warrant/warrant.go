@@ -104,6 +104,12 @@ func schemeOf(spki []byte) (scheme, []byte, bool) {
 	return scheme{}, nil, false
 }
 
+// Verifiable reports whether a DER SubjectPublicKeyInfo is of a kind whose signatures Signature.Verifies checks.
+func Verifiable(spki []byte) bool {
+	_, _, ok := schemeOf(spki)
+	return ok
+}
+
 // Sign signs with the private key of the issuer's certificate.
 func (g Warrant) Sign(private crypto.PrivateKey) (Signature, error) {
 	return Sign(private, g.message())

@@ -1,0 +1,92 @@
+package fsm
+
+import (
+	"math/big"
+	"strings"
+)
+
+// Units is a whole number of an asset's smallest unit, such as wei or satoshi, in decimal digits. The empty Units is zero.
+type Units string
+
+// Decimal is an amount as people write it, in the asset's own unit: "0.02". Where it is a limit, the empty Decimal sets none.
+type Decimal string
+
+const (
+	// maxDigits of Units. A value has 256 bits, and a fee is the product of that and 64 bits of gas.
+	maxDigits = 100
+	// maxDecimals of a token: 10^77 is the largest power of ten in 256 bits.
+	maxDecimals = 77
+)
+
+// UnitsOf is n, which must not be negative.
+func UnitsOf(n *big.Int) Units {
+	if n.Sign() == 0 {
+		return ""
+	}
+	return Units(n.String())
+}
+
+// Int is the value of valid Units.
+func (a Units) Int() *big.Int {
+	n, ok := new(big.Int).SetString(string(a), 10)
+	if !ok {
+		return new(big.Int)
+	}
+	return n
+}
+
+// valid accepts one spelling of each number, so that equal transfers have equal hashes.
+func (a Units) valid() bool {
+	return a == "" || len(a) <= maxDigits && a[0] != '0' && isDigits(string(a))
+}
+
+func isDigits(s string) bool {
+	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < '0' || r > '9' })
+}
+
+// check refuses what is not an exact amount of an asset with so many decimals. Nothing is ever rounded.
+func (d Decimal) check(what string, decimals uint32) error {
+	whole, fraction, pointed := strings.Cut(string(d), ".")
+	switch {
+	case d == "":
+	case len(d) > maxDigits || !isDigits(whole) || pointed && !isDigits(fraction):
+		return invalid("%s: %q is not an amount; write digits with an optional decimal point, such as 0.02", what, clip(string(d)))
+	case len(strings.TrimRight(fraction, "0")) > int(decimals):
+		return invalid("%s: %s has more than the %d decimals of its asset", what, d, decimals)
+	}
+	return nil
+}
+
+// units is a checked Decimal in the smallest unit of an asset with so many decimals.
+func (d Decimal) units(decimals uint32) *big.Int {
+	whole, fraction, _ := strings.Cut(string(d), ".")
+	return Units(whole + (fraction + strings.Repeat("0", int(decimals)))[:decimals]).Int()
+}
+
+// exceededBy reports whether d is a limit, and n is above it.
+func (d Decimal) exceededBy(n *big.Int, decimals uint32) bool {
+	return d != "" && n.Cmp(d.units(decimals)) > 0
+}
+
+// within reports whether d limits at least as much as another limit.
+func (d Decimal) within(other Decimal, decimals uint32) bool {
+	return other == "" || d != "" && !other.exceededBy(d.units(decimals), decimals)
+}
+
+// left is what a limit leaves after n; empty if d sets no limit.
+func (d Decimal) left(n *big.Int, decimals uint32) Decimal {
+	switch {
+	case d == "":
+		return ""
+	case d.exceededBy(n, decimals):
+		return "0"
+	}
+	return decimalOf(new(big.Int).Sub(d.units(decimals), n), decimals)
+}
+
+func decimalOf(n *big.Int, decimals uint32) Decimal {
+	digits := n.String()
+	digits = strings.Repeat("0", max(0, int(decimals)+1-len(digits))) + digits
+	point := len(digits) - int(decimals)
+	return Decimal(strings.TrimSuffix(digits[:point]+"."+strings.TrimRight(digits[point:], "0"), "."))
+}

@@ -1,0 +1,351 @@
+package fsm
+
+import (
+	"fmt"
+	"math/big"
+	"slices"
+)
+
+// Limits of the sliding windows. A transaction with one payment takes about 1 KB on each node until it leaves its window.
+const (
+	// MaxSpends of one wallet are inside its window, and MaxAllSpends of all wallets together.
+	MaxSpends    = 1_000_000
+	MaxAllSpends = 2_000_000
+
+	maxSignings = 32 // different transfers that replace each other. Fee bumps and a cancellation do not count
+)
+
+// spend is a set of signed transactions of which a chain accepts at most one. It counts once against each limit, with the largest
+// amount that any of them has for it.
+type spend struct {
+	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
+	Index   uint64  `cbor:"2,keyasint,omitempty" level:"2"` // of the first one
+	ChainID uint64  `cbor:"3,keyasint,omitempty" level:"2"`
+	// Consumes is what every one of them uses up: see SignTransfer. Sharing an input with only some of them is not enough, because then
+	// two of the set could both be mined.
+	Consumes []string  `cbor:"4,keyasint,omitempty" level:"2"`
+	Signings []signing `cbor:"5,keyasint,omitempty" level:"2"` // the oldest first
+}
+
+// signing is the transactions of a spend that are for one transfer, and differ in their fees.
+type signing struct {
+	Transfer [32]byte  `cbor:"1,keyasint,omitzero"` // its hash
+	Payments []Payment `cbor:"2,keyasint,omitempty"`
+	Fee      Units     `cbor:"3,keyasint,omitempty"` // the highest
+	ID       string    `cbor:"4,keyasint,omitempty"` // of the latest, like At and Rules
+	At       Time      `cbor:"5,keyasint,omitempty"`
+	Rules    uint64    `cbor:"6,keyasint,omitempty"` // the wallet's Revision
+	// Approval is what its approvers have signed; nil if it needed none.
+	Approval *approvedTerms `cbor:"7,keyasint,omitempty"`
+}
+
+type approvedTerms struct {
+	FeeCeiling Units `cbor:"1,keyasint,omitempty"`
+	Wallet     bool  `cbor:"2,keyasint,omitempty"` // by the wallet's approvers, and not only by those of its class
+}
+
+// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
+type withdrawal struct {
+	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
+	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
+	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // its Index
+	Until  Time    `cbor:"4,keyasint,omitempty" level:"2"`
+}
+
+// windowIndex is what the state derives from spends, withdrawals and allowances, so that a decision does not depend on how many there are.
+type windowIndex struct {
+	totals   sorted[string, *big.Int] // see Wallet.total and the counters below
+	consumed sorted[string, *spend]   // by wallet and what it consumes
+	ends     sorted[string, expiring] // by time
+}
+
+// What windows.totals counts for each wallet, beside amounts.
+const (
+	spendCount     = "spends"
+	allowanceCount = "allowances"
+)
+
+// expiring is a record that changes at a time.
+type expiring struct {
+	at     Time
+	record interface{ expire(*State) }
+}
+
+func newWindows() windowIndex {
+	return windowIndex{newSorted[string, *big.Int](), newSorted[string, *spend](), newSorted[string, expiring]()}
+}
+
+func (w windowIndex) copy() windowIndex {
+	return windowIndex{w.totals.copy(), w.consumed.copy(), w.ends.copy()}
+}
+
+func (w windowIndex) total(id string) *big.Int {
+	if n, has := w.totals.Get(id); has {
+		return n
+	}
+	return new(big.Int)
+}
+
+func (w windowIndex) add(id string, n *big.Int) {
+	if sum := new(big.Int).Add(w.total(id), n); sum.Sign() == 0 {
+		w.totals.Delete(id)
+	} else {
+		w.totals.Set(id, sum)
+	}
+}
+
+func (w windowIndex) count(wallet KeyName, what string) int64 {
+	return w.total(inWallet(wallet, what)).Int64()
+}
+
+func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
+
+// slide forgets what has left its window. Like the forgetting of request ids it follows the log's time, whatever the entry is, so an
+// idle wallet takes no memory.
+func (s *State) slide() {
+	for {
+		_, first, has := s.windows.ends.Min()
+		if !has || first.at.After(s.now) {
+			return
+		}
+		first.record.expire(s)
+	}
+}
+
+// At returns the state as it will be at a time if no entry comes before. It is for questions about wallets, whose windows slide.
+func (s *State) At(t Time) *State {
+	s.copying.Lock()
+	next := s.copy()
+	s.copying.Unlock()
+	next.advance(t)
+	next.slide()
+	return next
+}
+
+// total is the id of a limit's running total; of the chain's fees if l is nil.
+func (w *Wallet) total(chain uint64, l *Limit) string {
+	if l == nil {
+		return inWallet(w.Key, formatUint(chain))
+	}
+	return inWallet(w.Key, formatUint(chain)+" "+l.Asset+" "+l.To[0])
+}
+
+// charges is what one transaction adds to each total.
+func (g signing) charges(w *Wallet, chain *ChainRules) map[string]*big.Int {
+	all := map[string]*big.Int{w.total(chain.ChainID, nil): g.Fee.Int()}
+	for _, p := range g.Payments {
+		if l := chain.limitOf(p); l != nil {
+			id, n := w.total(chain.ChainID, l), p.Amount.Int()
+			if before := all[id]; before != nil {
+				n.Add(n, before)
+			}
+			all[id] = n
+		}
+	}
+	return all
+}
+
+// charges is what the spend adds to each total.
+func (p *spend) charges(w *Wallet) map[string]*big.Int {
+	all, chain := map[string]*big.Int{}, w.Rules.Chain(p.ChainID)
+	if chain == nil {
+		return all
+	}
+	for _, g := range p.Signings {
+		for id, n := range g.charges(w, chain) {
+			if largest := all[id]; largest == nil || n.Cmp(largest) > 0 {
+				all[id] = n
+			}
+		}
+	}
+	return all
+}
+
+func (p *spend) id() string { return inWallet(p.Wallet, fmt.Sprintf("%016x", p.Index)) }
+
+func (p *spend) end(w *Wallet) Time { return p.Signings[0].At.Add(w.Rules.Period) }
+
+// index adds the spend to what the state derives.
+func (p *spend) index(s *State, w *Wallet) {
+	for id, n := range p.charges(w) {
+		s.windows.add(id, n)
+	}
+	for _, c := range p.Consumes {
+		s.windows.consumed.Set(inWallet(p.Wallet, c), p)
+	}
+	s.windows.add(inWallet(p.Wallet, spendCount), big.NewInt(1))
+	s.windows.ends.Set(endID(p.end(w), p.id()), expiring{p.end(w), p})
+}
+
+func (p *spend) put(s *State, w *Wallet) {
+	s.spends.Set(p.id(), p)
+	p.index(s, w)
+}
+
+// remove is the inverse of put, with the same wallet record.
+func (p *spend) remove(s *State, w *Wallet) {
+	for id, n := range p.charges(w) {
+		s.windows.add(id, n.Neg(n))
+	}
+	for _, c := range p.Consumes {
+		s.windows.consumed.Delete(inWallet(p.Wallet, c))
+	}
+	s.windows.add(inWallet(p.Wallet, spendCount), big.NewInt(-1))
+	s.windows.ends.Delete(endID(p.end(w), p.id()))
+	s.spends.Delete(p.id())
+}
+
+// expire drops the oldest signing. Later replacements count until they leave the window themselves.
+func (p *spend) expire(s *State) {
+	w, next := s.Wallets().Of(p.Wallet), *p
+	p.remove(s, w)
+	if next.Signings = p.Signings[1:]; len(next.Signings) > 0 {
+		next.put(s, w)
+	}
+}
+
+func (p *spend) signing(transfer [32]byte) *signing {
+	if i := slices.IndexFunc(p.Signings, func(g signing) bool { return g.Transfer == transfer }); i >= 0 {
+		return &p.Signings[i]
+	}
+	return nil
+}
+
+// with returns the spend after one more transaction.
+func (p *spend) with(g signing, consumes []string) *spend {
+	next := *p
+	if len(p.Signings) == 0 {
+		next.Consumes = consumes
+	} else {
+		next.Consumes = slices.DeleteFunc(slices.Clone(p.Consumes), func(c string) bool { return !slices.Contains(consumes, c) })
+	}
+	if before := p.signing(g.Transfer); before != nil && before.Fee.Int().Cmp(g.Fee.Int()) > 0 {
+		g.Fee = before.Fee
+	}
+	next.Signings = append(slices.DeleteFunc(slices.Clone(p.Signings), func(o signing) bool { return o.Transfer == g.Transfer }), g)
+	return &next
+}
+
+// replaced finds the spend that a transaction joins: one whose transactions all consume something that it consumes too. Among several it
+// prefers one with the same transfer, which may have an approval. If there is none, it returns a new spend without signings.
+func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
+	found := &spend{Wallet: c.Name, ChainID: c.Transfer.ChainID}
+	for _, consumed := range c.Consumes {
+		p, has := ws.state.windows.consumed.Get(inWallet(c.Name, consumed))
+		if has && (len(found.Signings) == 0 || found.signing(transfer) == nil && p.signing(transfer) != nil) {
+			found = p
+		}
+	}
+	return found
+}
+
+// recount gives a wallet other rules, and counts what is inside its window against them.
+func (s *State) recount(was, next *Wallet) {
+	spends := ofWallet(s.spends, was.Key)
+	for _, p := range spends {
+		p.remove(s, was)
+	}
+	s.wallets.Set(next.Key, next)
+	heirs := map[*Limit]string{}
+	for _, p := range spends {
+		p.under(next.Rules.Chain(p.ChainID), was.Rules.Chain(p.ChainID), heirs).put(s, next)
+	}
+	s.slide()
+}
+
+// under returns the spend as it counts under a chain's new rules. A payment whose destination they drop goes on counting against the
+// limit that has the rest of its group. Otherwise striking an address from a list would free what was paid to it. Heirs caches
+// ChainRules.heir.
+func (p *spend) under(chain, was *ChainRules, heirs map[*Limit]string) *spend {
+	if chain == nil || was == nil {
+		return p
+	}
+	next := *p
+	next.Signings = slices.Clone(p.Signings)
+	for i := range next.Signings {
+		payments := slices.Clone(next.Signings[i].Payments)
+		for j, paid := range payments {
+			before := was.limitOf(paid)
+			if before == nil || chain.limitOf(paid) != nil {
+				continue
+			}
+			if _, known := heirs[before]; !known {
+				heirs[before] = chain.heir(before, was)
+			}
+			if to := heirs[before]; to != "" {
+				payments[j].To = to
+			}
+		}
+		next.Signings[i].Payments = payments
+	}
+	return &next
+}
+
+func (s *restoration) restoreSpend(p *spend) error {
+	w := s.state.Wallets().Of(p.Wallet)
+	if w == nil || len(p.Signings) == 0 {
+		return invalid("a spend needs a wallet and a transaction")
+	}
+	p.index(s.state, w)
+	return nil
+}
+
+func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
+
+// endID differs from that of any spend, whose id has one blank.
+func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
+
+func (u *withdrawal) put(s *State) {
+	if before, had := s.withdrawals.Get(u.id()); had {
+		u.Until = max(u.Until, before.Until)
+		before.remove(s)
+	}
+	s.withdrawals.Set(u.id(), u)
+	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
+}
+
+func (u *withdrawal) remove(s *State) {
+	s.withdrawals.Delete(u.id())
+	s.windows.ends.Delete(u.endID())
+}
+
+func (u *withdrawal) expire(s *State) { u.remove(s) }
+
+func (s *restoration) restoreWithdrawal(u *withdrawal) error {
+	s.state.windows.ends.Set(u.endID(), expiring{u.Until, u})
+	return nil
+}
+
+// LimitUse is how much of a limit is spent inside the window.
+type LimitUse struct {
+	ChainID uint64
+	Asset   string
+	To      []string // nil for the limit on fees
+	Spent   Decimal
+	// PerPeriod and Remaining are empty if the limit has no cap, and WithoutApproval if it never needs approvers.
+	PerPeriod, Remaining, WithoutApproval Decimal
+}
+
+// use describes a limit with so much spent; that on fees if l is nil.
+func (c *ChainRules) use(l *Limit, spent *big.Int) LimitUse {
+	if l == nil {
+		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
+	}
+	a, _ := c.assetNamed(l.Asset)
+	return LimitUse{
+		ChainID: c.ChainID, Asset: l.Asset, To: l.To, Spent: decimalOf(spent, a.Decimals), PerPeriod: l.PerPeriod,
+		Remaining: l.PerPeriod.left(spent, a.Decimals), WithoutApproval: l.ApprovalAfter.left(spent, a.Decimals),
+	}
+}
+
+// Uses lists a wallet's limits in the order of its rules, with those on fees, at the state's time.
+func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
+	for i := range w.Rules.Chains {
+		c := &w.Rules.Chains[i]
+		for j := range c.Limits {
+			all = append(all, c.use(&c.Limits[j], ws.state.windows.total(w.total(c.ChainID, &c.Limits[j]))))
+		}
+		all = append(all, c.use(nil, ws.state.windows.total(w.total(c.ChainID, nil))))
+	}
+	return all
+}

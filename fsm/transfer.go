@@ -1,0 +1,197 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// TransferKind says which rule decides about a transfer, beside the limits on its payments.
+type TransferKind string
+
+// The kinds of what wallets sign.
+const (
+	KindTransfer     TransferKind = "transfer"     // payments and allowances, and nothing else
+	KindCancellation TransferKind = "cancellation" // it pays only a fee
+	KindCall         TransferKind = "call"
+	KindSafe         TransferKind = "safe" // a Safe transaction, as an EIP-712 message or in execTransaction
+	KindTypedData    TransferKind = "typed-data"
+	KindMessage      TransferKind = "message"
+)
+
+var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, KindSafe, KindTypedData, KindMessage}
+
+// Limits of one transfer.
+const (
+	// MaxPayments fit into one event. Approvers can sign about half as many.
+	MaxPayments = 500
+
+	maxDetails = 24 << 10 // bytes of Transfer.Details together
+	maxInputs  = 500
+)
+
+// Transfer is what a transaction or a message does, as the node decoded it. It has no nonce, no inputs and no fee: approvers and a
+// second service sign this, so their signatures survive a fee bump.
+type Transfer struct {
+	Kind     TransferKind `cbor:"1,keyasint,omitempty"`
+	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 for Bitcoin, and for a plain message
+	From     string       `cbor:"3,keyasint,omitempty"` // empty for Bitcoin, where a fee bump may add an input
+	Payments []Payment    `cbor:"4,keyasint,omitempty"` // without change
+	Contract string       `cbor:"5,keyasint,omitempty"` // that is called or verifies the message, or the Safe
+	Method   string       `cbor:"6,keyasint,omitempty"` // as in CallRule
+	Data     []byte       `cbor:"7,keyasint,omitempty"` // the calldata of a call, a plain message, or the digest of a typed one
+	Details  []string     `cbor:"8,keyasint,omitempty"` // the fields of a typed message, and the inner call of a Safe
+	// Inner is what a Safe pays. Those are not the wallet's funds, so they are shown and not counted.
+	Inner      []Payment `cbor:"9,keyasint,omitempty"`
+	Withdrawal string    `cbor:"10,keyasint,omitempty"` // the id that a second service gave it
+}
+
+// Payment is an amount that leaves the wallet, or that somebody may take from it.
+type Payment struct {
+	Token     string          `cbor:"1,keyasint,omitempty"` // its contract; empty: the chain's own coin
+	To        string          `cbor:"2,keyasint,omitempty"`
+	Amount    Units           `cbor:"3,keyasint,omitempty"`
+	Own       bool            `cbor:"4,keyasint,omitempty"` // the node has derived To from the wallet's key
+	Allowance AllowanceChange `cbor:"5,keyasint,omitempty"`
+}
+
+func (p Payment) destination() string {
+	if p.Own {
+		return ToOwn
+	}
+	return p.To
+}
+
+// revokes reports whether the payment only sets an allowance to zero.
+func (p Payment) revokes() bool { return p.Allowance != NoAllowance && p.Amount == "" }
+
+func (p Payment) valid() bool {
+	return (p.Token == "" || isAddress(p.Token)) && isAddress(p.To) && p.Amount.valid() && p.Allowance <= AddsAllowance
+}
+
+func (t *Transfer) check() error {
+	malformed := func(s string, valid bool) bool { return s != "" && !valid }
+	switch {
+	case len(t.Payments) > MaxPayments:
+		return invalid("the transaction has %d payments; the limit is %d", len(t.Payments), MaxPayments)
+	case len(t.Data) > MaxCalldata:
+		return invalid("the data has %d bytes; the limit is %d", len(t.Data), MaxCalldata)
+	case len(strings.Join(t.Details, " ")) > maxDetails:
+		return invalid("the decoded message has more than %d bytes of text, which is the limit", maxDetails)
+	case malformed(t.Withdrawal, isWord(t.Withdrawal, maxShort)):
+		return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
+	case !slices.Contains(transferKinds, t.Kind), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
+		malformed(t.Method, isWord(t.Method, maxShort)), len(t.Inner) > MaxPayments,
+		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid() }):
+		return invalid("the decoded transfer is malformed")
+	}
+	return validText("the withdrawal id", t.Withdrawal, maxShort)
+}
+
+func (t *Transfer) hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(t))) }
+
+// Terms are what the cluster adds to a transfer for its approvers.
+type Terms struct {
+	Network    string  `cbor:"1,keyasint,omitempty"` // of Bitcoin
+	FeeCeiling Units   `cbor:"2,keyasint,omitempty"` // no transaction for the transfer pays more; zero for a message
+	Assets     []Asset `cbor:"3,keyasint,omitempty"` // the chain's own coin first, and then the listed tokens that it moves
+}
+
+func (t Terms) chain(id uint64) *ChainRules {
+	c := &ChainRules{ChainID: id}
+	if len(t.Assets) > 0 {
+		c.Native, c.Tokens = t.Assets[0].Symbol, t.Assets[1:]
+	}
+	return c
+}
+
+// words says a transfer to its approvers, from the bytes that they sign.
+func (t *Transfer) words(wallet KeyName, terms Terms) []string {
+	chain := terms.chain(t.ChainID)
+	all := []string{"name: " + string(wallet), "kind: " + string(t.Kind)}
+	add := func(name, value string) {
+		if value != "" {
+			all = append(all, name+": "+value)
+		}
+	}
+	if t.ChainID != 0 {
+		add("chain", formatUint(t.ChainID))
+	} else if terms.Network != "" {
+		add("chain", "bitcoin "+terms.Network)
+	}
+	add("sender", t.From)
+	for _, p := range t.Payments {
+		add("pays", chain.describe(p))
+	}
+	add("contract", t.Contract)
+	add("method", t.Method)
+	for _, p := range t.Inner {
+		add("the Safe pays", chain.describe(p))
+	}
+	for _, d := range t.Details {
+		add("detail", d)
+	}
+	if t.Kind == KindMessage {
+		add("message", strconv.Quote(string(t.Data)))
+	} else if len(t.Data) > 0 {
+		add("data", fmt.Sprintf("0x%x", t.Data))
+	}
+	add("withdrawal id", t.Withdrawal)
+	if terms.FeeCeiling != "" {
+		add("fee at most", chain.coin().format(terms.FeeCeiling.Int()))
+	}
+	return all
+}
+
+func (c *ChainRules) describe(p Payment) string {
+	a, listed := c.asset(p.Token)
+	text := a.format(p.Amount.Int())
+	switch {
+	case !listed:
+		text = fmt.Sprintf("%s of the smallest unit of the unlisted token %s", p.Amount.Int(), p.Token)
+	case p.Token != "":
+		text += " (token " + p.Token + ")"
+	}
+	if text += " to " + p.To; p.Own {
+		text += ", an address of the wallet"
+	}
+	if p.Allowance != NoAllowance {
+		text += ", as an allowance"
+	}
+	return text
+}
+
+// Confirmation is a second service's signature over Transfer.ConfirmationText.
+type Confirmation struct {
+	IssuedAt  int64  `cbor:"1,keyasint,omitempty"` // Unix seconds
+	Signature []byte `cbor:"2,keyasint,omitempty"` // as in warrant.Signature
+}
+
+// ConfirmationLife is how long after it was issued a confirmation is accepted: as long as approvers may take.
+const ConfirmationLife = RequestLife
+
+// ConfirmationText is what a second service signs. It is lines of text, so that a ledger in any language can build it from its own
+// records. No field has a blank or a line break, so no two transfers have the same text.
+func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int64) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "conclave/v1/withdrawal\ncluster %s\nwallet %s\nid %s\nissued %d\n", cluster, wallet, t.Withdrawal, issuedAt)
+	if t.From != "" {
+		fmt.Fprintf(&b, "chain %d\nfrom %s\n", t.ChainID, t.From)
+	}
+	for _, p := range t.Payments {
+		verb := "pay"
+		if p.Allowance != NoAllowance {
+			verb = "allow"
+		}
+		fmt.Fprintf(&b, "%s %s %s %s\n", verb, p.To, cmp.Or(p.Amount, "0"), cmp.Or(p.Token, "native"))
+	}
+	if t.Contract != "" {
+		fmt.Fprintf(&b, "%s %s %x\n", t.Kind, t.Contract, sha256.Sum256(t.Data))
+	}
+	return b.String()
+}
+
+func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -1,0 +1,294 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// Family is the kind of chain that a wallet is for. It is fixed when the key is made, and such a key signs nothing else: anyone who
+// could have it sign a bare hash could make any transaction.
+type Family string
+
+// The families of wallets.
+const (
+	Ethereum Family = "ethereum" // and every chain with its transactions
+	Bitcoin  Family = "bitcoin"
+)
+
+const (
+	// MaxWallets bounds the wallets of a cluster, because an import compares its key with each. An HD wallet is one.
+	MaxWallets = 10_000
+
+	approveWallet = "wallet" // the operation in the rule of a wallet's approvers
+	maxExtended   = 256      // bytes of an xpub with its origin
+)
+
+// walletAlgorithms are a key that signs itself, and one whose children sign.
+var walletAlgorithms = []string{"ecdsa-secp256k1", "bip32-secp256k1"}
+
+// Account is what turns a wallet's public key into addresses. Replicas store it, and vault/wallet reads it.
+type Account struct {
+	Chain    Family `cbor:"1,keyasint,omitempty"`
+	Network  string `cbor:"2,keyasint,omitempty"` // of Bitcoin
+	Script   string `cbor:"3,keyasint,omitempty"` // of Bitcoin
+	Extended string `cbor:"4,keyasint,omitempty"` // the xpub of an HD wallet, with its origin
+	Address  string `cbor:"5,keyasint,omitempty"` // the first one
+}
+
+// HD reports whether the wallet has a range of addresses.
+func (a Account) HD() bool { return a.Extended != "" }
+
+// NewWallet makes a new key a wallet.
+type NewWallet struct {
+	Account Account     `cbor:"1,keyasint,omitzero"`
+	Rules   WalletRules `cbor:"2,keyasint,omitzero"`
+}
+
+// Wallet is what a wallet has beside its key.
+type Wallet struct {
+	Key      KeyName     `cbor:"1,keyasint,omitempty" level:"2"`
+	Account  Account     `cbor:"2,keyasint,omitzero" level:"2"`
+	Rules    WalletRules `cbor:"3,keyasint,omitzero" level:"2"`
+	Created  uint64      `cbor:"4,keyasint,omitempty" level:"2"` // index
+	Revision uint64      `cbor:"5,keyasint,omitempty" level:"2"` // index at which it got these rules
+	BackedUp bool        `cbor:"6,keyasint,omitempty" level:"2"`
+	// Epoch is the one in which it was created or released. In a later one, the record of what it has spent may be incomplete.
+	Epoch      uint32 `cbor:"7,keyasint,omitempty" level:"2"`
+	ReleasedAt Time   `cbor:"8,keyasint,omitempty" level:"2"`
+}
+
+func (w *Wallet) id() KeyName { return w.Key }
+
+// Wallets answers what wallets there are, and what they have spent. What its methods return must not be modified.
+type Wallets struct{ state *State }
+
+// Wallets returns the view of the wallets.
+func (s *State) Wallets() Wallets { return Wallets{s} }
+
+// Of finds a wallet by its key's name; nil if there is none, or it is destroyed.
+func (ws Wallets) Of(name KeyName) *Wallet {
+	w, _ := ws.state.wallets.Get(name)
+	return w
+}
+
+// All yields the wallets by name, after a name ("": from the start).
+func (ws Wallets) All(after KeyName) iter.Seq[*Wallet] {
+	return func(yield func(*Wallet) bool) {
+		ws.state.wallets.Ascend(after, func(name KeyName, w *Wallet) bool { return name == after || yield(w) })
+	}
+}
+
+// Held reports whether a wallet waits for its approvers after a restore or a recovery. Custodians can vouch that no revocation was lost,
+// but hardly that no signature was, so every new epoch holds every wallet.
+func (ws Wallets) Held(w *Wallet) bool { return w.Epoch != ws.state.cluster.Epoch }
+
+// approval is the rule of a wallet's approvers.
+func (ws Wallets) approval(a Approvers) Approval {
+	roster, _ := ws.state.Roster()
+	rule := Approval{Operation: approveWallet, Quorum: cmp.Or(a.Count, roster.Threshold)}
+	if a.group() != CustodiansGroup {
+		rule.Groups = []string{a.Group}
+	}
+	return rule
+}
+
+// approvals lists the distinct rules of all wallets' approvers.
+func (ws Wallets) approvals() (all []Approval) {
+	seen := map[Approvers]bool{}
+	for w := range ws.All("") {
+		if a := w.Rules.Approvers; !seen[a] {
+			seen[a], all = true, append(all, ws.approval(a))
+		}
+	}
+	return all
+}
+
+// find returns a wallet and its key.
+func (ws Wallets) find(name KeyName) (*Key, *Wallet, error) {
+	k, w := ws.state.KeyRecord(name), ws.Of(name)
+	switch {
+	case k == nil:
+		return nil, nil, refuse(CodeNotFound, "no key %q", clip(string(name)))
+	case w == nil:
+		return nil, nil, cmp.Or(k.changeable(), invalid("key %s is not a wallet: see conclave wallet create", name))
+	}
+	return k, w, nil
+}
+
+// permits keeps wallets and other keys apart. It lists what a wallet does, so an operation that is added later is refused.
+func (f Family) permits(op Action) Permission {
+	switch signs := op == OpSignTransfer || op == OpSignRescue; {
+	case f == "" && signs:
+		return denyUse(CodeUnsupported, "the key is not a wallet: see conclave wallet create")
+	case f != "" && !signs && op != OpVerify:
+		return denyUse(CodeState, "the key is a wallet, which signs only what its rules allow and cannot be used to %s: see conclave wallet sign",
+			op.Verb())
+	}
+	return allowUse()
+}
+
+// permitRescue: the funds of a wallet that has ended must still be able to leave it. A suspension stops that too, unless a compromise
+// followed it, because a compromised version cannot be resumed.
+func (a *attempt) permitRescue(state KeyState) Permission {
+	switch state {
+	case StateCompromised, StateDeactivated:
+		return allowUse()
+	case StateActive:
+		return denyUse(CodeState, "the wallet is active, so its rules decide what it signs")
+	}
+	return denyUse(CodeState, "the wallet is %s and signs nothing; %s", state, remedy(state))
+}
+
+// SignsBy is the action by which a wallet's key signs in its present state.
+func (k *Key) SignsBy() Action {
+	if state := k.PrimaryVersion().State; state == StateCompromised || state == StateDeactivated {
+		return OpSignRescue
+	}
+	return OpSignTransfer
+}
+
+func (k Key) errWalletRotation() error {
+	return invalid("key %s is a wallet and never rotates, because a new version would have another address: create another wallet", k.Name)
+}
+
+// check refuses a key that could not be a wallet, or that could get round its rules.
+func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
+	if n == nil {
+		return nil
+	}
+	a := n.Account
+	switch {
+	case a.Chain != Ethereum && a.Chain != Bitcoin:
+		return invalid("a wallet is for ethereum or bitcoin, not for %q", clip(string(a.Chain)))
+	case !slices.Contains(walletAlgorithms, c.Algorithm) || len(c.Material.PublicKey) == 0 || from.public || c.Name.Own():
+		return invalid("a wallet needs a secp256k1 key with its private key")
+	case c.Material.Exportable:
+		return invalid("a wallet cannot be exportable")
+	case c.RotateEvery != 0:
+		return Key{Name: c.Name}.errWalletRotation()
+	case !isAddress(a.Address) || max(len(a.Network), len(a.Script)) > maxShort:
+		return invalid("the wallet's account is malformed")
+	case x.state.wallets.Len() >= MaxWallets:
+		return refuse(CodeLimit, "there are %d wallets, which is the limit: an HD wallet has many addresses", MaxWallets)
+	}
+	if err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.Check(a)); err != nil {
+		return err
+	}
+	if from.elsewhere() && x.state.hasPrivateKey(c.Material.PublicKey) {
+		return refuse(CodeExists, "the cluster has this private key under another name, where a wallet's rules would not apply: "+
+			"existing keys are not converted, so create a new wallet and move the funds to it")
+	}
+	return x.state.Wallets().approval(n.Rules.Approvers).attainable(x)
+}
+
+// hasPrivateKey reports whether any version of any key is the private key of a public one. It looks at every key.
+func (s *State) hasPrivateKey(public []byte) (has bool) {
+	s.keys.Scan(func(_ KeyName, k *Key) bool {
+		has = k.hasPrivateKey(public)
+		return !has
+	})
+	return has
+}
+
+func (k *Key) hasPrivateKey(public []byte) bool {
+	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return len(v.Blob) > 0 && bytes.Equal(v.PublicKey, public) })
+}
+
+// notAWallet refuses to import a wallet's private key again, as whatever kind of key.
+func (x *execution) notAWallet(m Material) error {
+	if len(m.Blob) == 0 || len(m.PublicKey) == 0 {
+		return nil
+	}
+	for w := range x.state.Wallets().All("") {
+		if x.state.KeyRecord(w.Key).hasPrivateKey(m.PublicKey) {
+			return refuse(CodeExists, "this is the private key of a wallet, whose rules would not apply under another name")
+		}
+	}
+	return nil
+}
+
+// add stores the record of a key that is being created, and marks the key.
+func (n *NewWallet) add(x *execution, k *Key) {
+	if n == nil {
+		return
+	}
+	k.Wallet, k.NeverExportable = n.Account.Chain, true
+	x.state.wallets.Set(k.Name, &Wallet{
+		Key: k.Name, Account: n.Account, Rules: n.Rules, Created: x.index, Revision: x.index, Epoch: x.state.cluster.Epoch,
+	})
+}
+
+// detail is what the event of a key's creation says of its wallet.
+func (n *NewWallet) detail() string {
+	if n == nil {
+		return ""
+	}
+	return fmt.Sprintf(" wallet=%s address=%s rules=%s", n.Account.Chain, n.Account.Address, n.Rules.hash())
+}
+
+// requested leaves out what a node makes anew for each try.
+func (n *NewWallet) requested() *NewWallet {
+	if n == nil {
+		return nil
+	}
+	return &NewWallet{Account: Account{Chain: n.Account.Chain, Network: n.Account.Network, Script: n.Account.Script}, Rules: n.Rules}
+}
+
+func (r *WalletRules) hash() string {
+	return fmt.Sprintf("sha256:%x", sha256.Sum256(must(encoding.Marshal(r))))
+}
+
+// confirmEmpty asks a wallet's approvers before its destruction is scheduled. No node can see a balance.
+func (c ChangeKey) confirmEmpty(x *execution, k Key) error {
+	w := x.state.Wallets().Of(k.Name)
+	if w == nil || c.Action != ActionDestroy {
+		return nil
+	}
+	return x.need("the key is a wallet: approving confirms that it is empty, on every chain and at every address, and that nobody will pay "+
+		"to it again", x.state.Wallets().approval(w.Rules.Approvers))
+}
+
+// forgetWallet removes everything about a wallet whose key is destroyed. The lifecycle log keeps its history.
+func (s *State) forgetWallet(name KeyName) {
+	w := s.Wallets().Of(name)
+	if w == nil {
+		return
+	}
+	for _, spend := range ofWallet(s.spends, name) {
+		spend.remove(s, w)
+	}
+	for _, used := range ofWallet(s.withdrawals, name) {
+		used.remove(s)
+	}
+	for _, a := range ofWallet(s.allowances, name) {
+		a.remove(s)
+	}
+	s.wallets.Delete(name)
+}
+
+// inWallet is the id of something that belongs to a wallet. No name has a blank, so the ids of one wallet are neighbours.
+func inWallet(name KeyName, id string) string { return string(name) + " " + id }
+
+func ofWallet[V any](table sorted[string, V], name KeyName) (all []V) {
+	prefix := inWallet(name, "")
+	table.Ascend(prefix, func(id string, v V) bool {
+		if !strings.HasPrefix(id, prefix) {
+			return false
+		}
+		all = append(all, v)
+		return true
+	})
+	return all
+}
+
+func (s *restoration) restoreWallet(w *Wallet) error {
+	if k := s.state.KeyRecord(w.Key); k == nil || k.Wallet != w.Account.Chain {
+		return invalid("wallet %s has no key", clip(string(w.Key)))
+	}
+	return w.Rules.Check(w.Account)
+}

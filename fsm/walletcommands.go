@@ -1,0 +1,127 @@
+package fsm
+
+import "cmp"
+
+// SetWalletRules replaces a wallet's rules. What it has spent goes on counting.
+type SetWalletRules struct {
+	Name   KeyName     `cbor:"1,keyasint,omitempty"`
+	Rules  WalletRules `cbor:"2,keyasint,omitzero"`
+	Reason string      `cbor:"3,keyasint,omitempty"`
+}
+
+func (c SetWalletRules) key() KeyName { return c.Name }
+
+// basis: approvers have compared the new rules with these. An approval must not undo a later tightening.
+func (c SetWalletRules) basis(s *State) any { return s.Wallets().Of(c.Name).Revision }
+
+func (c SetWalletRules) apply(x *execution) error {
+	ws := x.state.Wallets()
+	key, was, err := ws.find(c.Name)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(c.Rules.Check(was.Account), ValidReason(c.Reason)); err != nil {
+		return err
+	}
+	if c.Rules.Approvers != was.Rules.Approvers {
+		if err := ws.approval(c.Rules.Approvers).attainable(x); err != nil {
+			return err
+		}
+	}
+	x.asked = true // a tightening waits for nobody
+	change := "tighter"
+	if why := c.Rules.Loosens(&was.Rules); why != "" {
+		change = "approved"
+		if err := cmp.Or(x.need(why, ws.approval(was.Rules.Approvers)), x.demand(key.Class, x.deed.Action)); err != nil {
+			return err
+		}
+	}
+	k := *key
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	x.state.setKey(k)
+	next := *was
+	next.Rules, next.Revision = c.Rules, x.index
+	x.state.recount(was, &next)
+	x.result.KeyID = k.ID
+	x.emit(Event{
+		Subject: keySubject(k.Name), SubjectID: string(k.ID), From: was.Rules.hash(), To: next.Rules.hash(), Reason: c.Reason,
+		Detail: "change=" + change,
+	})
+	return nil
+}
+
+// replay applies rules that are tighter than the restored ones, and leaves out those that only allow more. Rules that do both hold the key.
+func (c SetWalletRules) replay(r *restore) Taken {
+	w := r.state.Wallets().Of(c.Name)
+	switch {
+	case w == nil || w.Rules.Loosens(&c.Rules) == "":
+		return Taken{}
+	case c.Rules.Loosens(&w.Rules) == "":
+		return r.repeat(keySubject(c.Name), c)
+	}
+	r.cannot("its rules were changed, and allow less in part: set them again (conclave wallet rules)")
+	return r.finish(keySubject(c.Name))
+}
+
+// ReleaseWallet ends the hold of a wallet after a new epoch began. Its approvers accept that what it signed last may not be counted.
+type ReleaseWallet struct {
+	Name   KeyName `cbor:"1,keyasint,omitempty"`
+	Reason string  `cbor:"2,keyasint,omitempty"`
+}
+
+func (c ReleaseWallet) key() KeyName { return c.Name }
+
+func (c ReleaseWallet) apply(x *execution) error {
+	ws := x.state.Wallets()
+	key, was, err := ws.find(c.Name)
+	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
+		return err
+	}
+	if !ws.Held(was) {
+		return refuse(CodeConflict, "wallet %s is not held", c.Name)
+	}
+	const why = "what the wallet signed before the restore or recovery may be missing from its limits and its history: compare them with the chain"
+	if err := x.need(why, ws.approval(was.Rules.Approvers)); err != nil {
+		return err
+	}
+	k := *key
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	x.state.setKey(k)
+	next := *was
+	next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
+	x.state.wallets.Set(c.Name, &next)
+	x.result.KeyID = k.ID
+	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "held", To: "released", Reason: c.Reason})
+	return nil
+}
+
+// RecordWalletBackup is a node's word that it has written a backup of the state at an index.
+type RecordWalletBackup struct {
+	Index uint64 `cbor:"1,keyasint,omitempty"`
+}
+
+func (RecordWalletBackup) by(s *State, from NodeID) bool { return s.enrolled(from) }
+
+func (c RecordWalletBackup) apply(x *execution) error {
+	for _, w := range x.state.Wallets().FirstIn(c.Index) {
+		next := *w
+		next.BackedUp = true
+		x.state.wallets.Set(w.Key, &next)
+		x.emit(Event{Subject: keySubject(w.Key), SubjectID: string(x.state.KeyRecord(w.Key).ID), Detail: "backup_index=" + formatUint(c.Index)})
+	}
+	return nil
+}
+
+// FirstIn lists the wallets that a backup of the state at an index has, and that are not known to be in any other.
+func (ws Wallets) FirstIn(backup uint64) (all []*Wallet) {
+	for w := range ws.All("") {
+		if !w.BackedUp && w.Created <= backup {
+			all = append(all, w)
+		}
+	}
+	return all
+}

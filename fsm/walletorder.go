@@ -1,0 +1,114 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Loosens says why rules are not provably at least as tight as earlier ones; empty if they are. Rules are that tight if the earlier
+// ones allow every sequence of transactions that they allow, and ask no more of approvers or of a second service for it.
+func (r *WalletRules) Loosens(was *WalletRules) string {
+	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
+	switch {
+	case r.Period < was.Period:
+		return "the period is shorter"
+	case r.Approvers != was.Approvers && !moreApprovers:
+		return "fewer people, or others, approve"
+	case r.Rescue != was.Rescue:
+		return "the rescue address changes"
+	case r.Addresses > was.Addresses:
+		return "the range of addresses grows"
+	}
+	for _, m := range r.Messages {
+		if !was.allowsMessage(m) {
+			return fmt.Sprintf("messages that begin with %q are new", clip(m))
+		}
+	}
+	for i := range r.Chains {
+		c := &r.Chains[i]
+		before := was.Chain(c.ChainID)
+		if before == nil {
+			return chainName(c.ChainID) + " is new"
+		}
+		if why := c.loosens(before); why != "" {
+			return why + " on " + chainName(c.ChainID)
+		}
+	}
+	return ""
+}
+
+func (r *WalletRules) allowsMessage(text string) bool {
+	return slices.ContainsFunc(r.Messages, func(beginning string) bool { return strings.HasPrefix(text, beginning) })
+}
+
+func (c *ChainRules) loosens(was *ChainRules) string {
+	decimals := c.coin().Decimals
+	switch {
+	case !subset(c.assets(), was.assets()): // also a symbol or decimals that change: approvers would misread amounts
+		return "an asset is new or changed"
+	case !c.Fees.PerTransaction.within(was.Fees.PerTransaction, decimals), !c.Fees.PerPeriod.within(was.Fees.PerPeriod, decimals):
+		return "a limit on fees is higher"
+	case c.Fees.DataPerByte.units(decimals).Cmp(was.Fees.DataPerByte.units(decimals)) < 0:
+		return "the estimate of data fees is lower"
+	case c.calldata() > was.calldata():
+		return "more calldata is allowed"
+	case !subset(c.Safes, was.Safes):
+		return "a Safe is new"
+	case !callsWithin(c.Calls, was.Calls) || !callsWithin(c.TypedData, was.TypedData):
+		return "a call or a type of message is new, or needs no approval any more"
+	}
+	return c.loosensLimits(was)
+}
+
+func subset[T comparable](some, all []T) bool {
+	return !slices.ContainsFunc(some, func(one T) bool { return !slices.Contains(all, one) })
+}
+
+func callsWithin(rules, was []CallRule) bool {
+	return !slices.ContainsFunc(rules, func(r CallRule) bool {
+		before, listed := findCall(was, r.Contract, r.Method)
+		return !listed || before.Approval && !r.Approval
+	})
+}
+
+// loosensLimits compares the limits for each destination that either set names. ToAny stands for all the others.
+func (c *ChainRules) loosensLimits(was *ChainRules) string {
+	heirs := map[*Limit]*Limit{}
+	for _, named := range slices.Concat(c.Limits, was.Limits) {
+		a, _ := c.assetNamed(named.Asset)
+		for _, to := range named.To {
+			now, before := c.limit(named.Asset, to), was.limit(named.Asset, to)
+			switch {
+			case now == nil:
+				continue
+			case before == nil:
+				return fmt.Sprintf("%s to %s is new", named.Asset, to)
+			case !now.within(before, a.Decimals):
+				return fmt.Sprintf("the limit for %s to %s allows more", named.Asset, to)
+			case heirs[before] != nil && heirs[before] != now:
+				return fmt.Sprintf("%s to %s is counted apart from destinations with which it shared a limit", named.Asset, to)
+			}
+			heirs[before] = now
+		}
+	}
+	return ""
+}
+
+func (l *Limit) within(was *Limit, decimals uint32) bool {
+	return l.PerTransaction.within(was.PerTransaction, decimals) && l.PerPeriod.within(was.PerPeriod, decimals) &&
+		l.ApprovalAfter.within(was.ApprovalAfter, decimals) && (len(was.ConfirmedBy) == 0 || bytes.Equal(l.ConfirmedBy, was.ConfirmedBy))
+}
+
+// heir is a destination of an earlier limit that these rules still allow; empty if there is none.
+func (c *ChainRules) heir(before *Limit, was *ChainRules) string {
+	for _, l := range slices.Concat(c.Limits, []Limit{*before}) {
+		for _, to := range l.To {
+			if was.limit(before.Asset, to) == before && c.limit(before.Asset, to) != nil {
+				return to
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,335 @@
+package fsm
+
+import (
+	"cmp"
+	"encoding/base64"
+	"fmt"
+	"math/big"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// Limits and defaults of a wallet's rules.
+const (
+	// MinWalletPeriod and MaxWalletPeriod bound the sliding window. Every transaction inside it is in each node's memory.
+	MinWalletPeriod = time.Second
+	MaxWalletPeriod = 366 * day
+	// DefaultCalldata bounds the data of a contract call if a chain's rules do not. MaxCalldata still fits into a request for approval.
+	DefaultCalldata = 4 << 10
+	MaxCalldata     = 16 << 10
+	// MaxAddresses of an HD wallet are all the unhardened indexes of BIP-32.
+	MaxAddresses = 1 << 31
+
+	maxRules       = 30 << 10 // bytes when encoded, some 600 addresses: they must fit into a request for approval
+	maxDestination = 200      // bytes of an address
+	maxSymbol      = 16
+)
+
+// The groups of destinations that a Limit can name in place of addresses.
+const (
+	ToAny = "any" // every address that no other limit of the asset lists
+	ToOwn = "own" // the wallet's own addresses
+)
+
+// WalletRules say what a wallet signs. What they do not allow is refused. Replicas compare addresses as text and never parse them, so
+// the proposer gives each address in its one canonical spelling.
+type WalletRules struct {
+	Period    time.Duration `cbor:"1,keyasint,omitempty"`
+	Approvers Approvers     `cbor:"2,keyasint,omitzero"`
+	Rescue    string        `cbor:"3,keyasint,omitempty"` // what a compromised or deactivated wallet can still pay
+	Addresses uint32        `cbor:"4,keyasint,omitempty"` // an HD wallet uses the indexes below it; 0 for a single key
+	Chains    []ChainRules  `cbor:"5,keyasint,omitempty"`
+	Messages  []string      `cbor:"6,keyasint,omitempty"` // the beginnings of plain messages that may be signed
+}
+
+// Approvers of a wallet. The zero value is as many custodians as their threshold.
+type Approvers struct {
+	Group string `cbor:"1,keyasint,omitempty"` // empty: the custodians
+	Count uint32 `cbor:"2,keyasint,omitempty"`
+}
+
+// ChainRules are the rules for one chain.
+type ChainRules struct {
+	ChainID     uint64     `cbor:"1,keyasint,omitempty"` // 0 for Bitcoin
+	Native      string     `cbor:"2,keyasint,omitempty"` // the symbol of the chain's own coin
+	Fees        FeeRules   `cbor:"3,keyasint,omitzero"`
+	Tokens      []Asset    `cbor:"4,keyasint,omitempty"`
+	Limits      []Limit    `cbor:"5,keyasint,omitempty"`
+	Calls       []CallRule `cbor:"6,keyasint,omitempty"`
+	TypedData   []CallRule `cbor:"7,keyasint,omitempty"`
+	Safes       []string   `cbor:"8,keyasint,omitempty"`
+	MaxCalldata uint32     `cbor:"9,keyasint,omitempty"` // bytes; 0: DefaultCalldata
+}
+
+// FeeRules limit fees, in the chain's own coin.
+type FeeRules struct {
+	PerTransaction Decimal `cbor:"1,keyasint,omitempty"`
+	PerPeriod      Decimal `cbor:"2,keyasint,omitempty"`
+	// DataPerByte estimates what an L2 charges beside gas. No field of a transaction bounds that fee.
+	DataPerByte Decimal `cbor:"3,keyasint,omitempty"`
+}
+
+// Asset is a chain's own coin or an ERC-20 token.
+type Asset struct {
+	Symbol   string `cbor:"1,keyasint,omitempty"`
+	Contract string `cbor:"2,keyasint,omitempty"` // empty: the chain's own coin
+	Decimals uint32 `cbor:"3,keyasint,omitempty"`
+}
+
+// Limit allows payments of one asset to one group of destinations. The groups of an asset do not overlap, so at most one limit applies
+// to a payment.
+type Limit struct {
+	Asset          string   `cbor:"1,keyasint,omitempty"` // a symbol
+	To             []string `cbor:"2,keyasint,omitempty"` // addresses, or only ToAny, or only ToOwn
+	PerTransaction Decimal  `cbor:"3,keyasint,omitempty"`
+	PerPeriod      Decimal  `cbor:"4,keyasint,omitempty"`
+	ApprovalAfter  Decimal  `cbor:"5,keyasint,omitempty"` // of the period's total
+	ConfirmedBy    []byte   `cbor:"6,keyasint,omitempty"` // DER SubjectPublicKeyInfo of a second service, see Confirmation
+}
+
+// CallRule allows one method of a contract, or one type of EIP-712 message for it.
+type CallRule struct {
+	Contract string `cbor:"1,keyasint,omitempty"`
+	Method   string `cbor:"2,keyasint,omitempty"` // 0x and a selector, or the primary type
+	Approval bool   `cbor:"3,keyasint,omitempty"`
+}
+
+// decodedMethods are always decoded, and decided by limits or as a Safe transaction. A rule for calls must not seem to allow them.
+var decodedMethods = map[string]string{
+	"0xa9059cbb": "transfer", "0x095ea7b3": "approve", "0x39509351": "increaseAllowance", "0x23b872dd": "transferFrom",
+	"0x6a761202": "execTransaction",
+}
+
+// Chain finds the rules of a chain; nil if there are none.
+func (r *WalletRules) Chain(id uint64) *ChainRules {
+	for i := range r.Chains {
+		if r.Chains[i].ChainID == id {
+			return &r.Chains[i]
+		}
+	}
+	return nil
+}
+
+// coin is the chain's own asset.
+func (c *ChainRules) coin() Asset {
+	if c.ChainID == 0 {
+		return Asset{Symbol: cmp.Or(c.Native, "BTC"), Decimals: 8}
+	}
+	return Asset{Symbol: cmp.Or(c.Native, "ETH"), Decimals: 18}
+}
+
+func (c *ChainRules) assets() []Asset { return append([]Asset{c.coin()}, c.Tokens...) }
+
+// asset finds an asset by its contract. A token that is not listed is named by its contract, and counted in its smallest unit.
+func (c *ChainRules) asset(contract string) (_ Asset, listed bool) {
+	if contract == "" {
+		return c.coin(), true
+	}
+	if i := slices.IndexFunc(c.Tokens, func(a Asset) bool { return a.Contract == contract }); i >= 0 {
+		return c.Tokens[i], true
+	}
+	return Asset{Symbol: contract, Contract: contract}, false
+}
+
+func (c *ChainRules) assetNamed(symbol string) (Asset, bool) {
+	for _, a := range c.assets() {
+		if a.Symbol == symbol {
+			return a, true
+		}
+	}
+	return Asset{}, false
+}
+
+// limit finds the one for an asset's symbol and a destination: an address, ToAny or ToOwn. It is nil if none allows such payments.
+func (c *ChainRules) limit(symbol, to string) (found *Limit) {
+	for i := range c.Limits {
+		switch l := &c.Limits[i]; {
+		case l.Asset != symbol:
+		case slices.Contains(l.To, to):
+			return l
+		case l.To[0] == ToAny && to != ToOwn:
+			found = l
+		}
+	}
+	return found
+}
+
+// limitOf is the limit that a payment counts against; nil if there is none.
+func (c *ChainRules) limitOf(p Payment) *Limit {
+	a, listed := c.asset(p.Token)
+	if !listed {
+		return nil
+	}
+	return c.limit(a.Symbol, p.destination())
+}
+
+func (c *ChainRules) calldata() uint32 { return cmp.Or(c.MaxCalldata, DefaultCalldata) }
+
+func findCall(rules []CallRule, contract, method string) (CallRule, bool) {
+	if i := slices.IndexFunc(rules, func(r CallRule) bool { return r.Contract == contract && r.Method == method }); i >= 0 {
+		return rules[i], true
+	}
+	return CallRule{}, false
+}
+
+func (a Asset) format(n *big.Int) string { return string(decimalOf(n, a.Decimals)) + " " + a.Symbol }
+
+// Check refuses rules that a wallet of this account cannot have. It needs no state, so a client can run it too.
+func (r *WalletRules) Check(a Account) error {
+	switch {
+	case r.Period < MinWalletPeriod || r.Period > MaxWalletPeriod || r.Period%time.Millisecond != 0:
+		return invalid("period: the rules need a period between %s and 366 days, such as 24h", MinWalletPeriod)
+	case r.Approvers.Count > maxQuorum || r.Approvers.Count == 0 && r.Approvers.Group != "":
+		return invalid("approvers: count must be between 1 and %d", maxQuorum)
+	case a.HD() != (r.Addresses > 0) || r.Addresses > MaxAddresses:
+		return invalid("addresses: only an HD wallet has a range of addresses, which has 1 to %d indexes", uint32(MaxAddresses))
+	case a.Chain == Bitcoin && len(r.Messages) > 0:
+		return invalid("messages: a Bitcoin wallet signs no messages")
+	case slices.Contains(r.Messages, ""):
+		return invalid("messages: an empty beginning would allow every message")
+	case r.Rescue != "" && !isAddress(r.Rescue):
+		return invalid("rescue: %q is not an address", clip(r.Rescue))
+	}
+	if size := len(must(encoding.Marshal(r))); size > maxRules {
+		return invalid("the rules have %d bytes; the limit is %d, which is about 600 addresses", size, maxRules)
+	}
+	if err := cmp.Or(validTexts("the beginning of a message", r.Messages), ValidPersonName(r.Approvers.group())); err != nil {
+		return err
+	}
+	for i := range r.Chains {
+		c := &r.Chains[i]
+		if r.Chain(c.ChainID) != c {
+			return invalid("chains: %s is listed twice", chainName(c.ChainID))
+		}
+		if err := c.check(a.Chain); err != nil {
+			return invalid("chains[%d]: %v", i, err)
+		}
+	}
+	return nil
+}
+
+func (c *ChainRules) check(family Family) error {
+	contracts := len(c.Tokens)+len(c.Calls)+len(c.TypedData)+len(c.Safes) > 0 || c.MaxCalldata != 0 || c.Fees.DataPerByte != ""
+	switch {
+	case family == Bitcoin && (c.ChainID != 0 || contracts):
+		return invalid("the rules of a Bitcoin wallet have only fees and limits, and no chain_id")
+	case family == Ethereum && c.ChainID == 0:
+		return invalid("chain_id is missing")
+	case c.Fees.PerTransaction == "" || c.Fees.PerPeriod == "":
+		return invalid("fees needs per_transaction and per_period, because fees alone can empty a wallet")
+	case c.MaxCalldata > MaxCalldata:
+		return invalid("max_calldata may be at most %d bytes", MaxCalldata)
+	case slices.ContainsFunc(c.Safes, func(s string) bool { return !isAddress(s) }):
+		return invalid("safes: each one must be an address")
+	}
+	decimals := c.coin().Decimals
+	err := cmp.Or(
+		c.Fees.PerTransaction.check("fees.per_transaction", decimals), c.Fees.PerPeriod.check("fees.per_period", decimals),
+		c.Fees.DataPerByte.check("fees.data_per_byte", decimals), c.checkAssets(), checkCalls("calls", c.Calls),
+		checkCalls("typed_data", c.TypedData),
+	)
+	if err != nil {
+		return err
+	}
+	grouped := map[[2]string]bool{}
+	for i, l := range c.Limits {
+		if err := l.check(c, grouped); err != nil {
+			return invalid("limits[%d]: %v", i, err)
+		}
+	}
+	return nil
+}
+
+func (c *ChainRules) checkAssets() error {
+	seen := map[string]bool{}
+	for i, a := range c.assets() {
+		switch {
+		case !isName(a.Symbol, maxSymbol):
+			return invalid("the symbol %q must have 1 to %d letters, digits, '.', '_' or '-'", clip(a.Symbol), maxSymbol)
+		case i > 0 && !isAddress(a.Contract), a.Decimals > maxDecimals:
+			return invalid("token %s needs a contract, and at most %d decimals", a.Symbol, maxDecimals)
+		case seen[a.Symbol] || seen[a.Contract]:
+			return invalid("token %s has the symbol or the contract of another asset", a.Symbol)
+		}
+		seen[a.Symbol], seen[a.Contract] = true, true
+	}
+	return nil
+}
+
+func checkCalls(field string, rules []CallRule) error {
+	for i, r := range rules {
+		_, twice := findCall(rules[:i], r.Contract, r.Method)
+		switch {
+		case !isAddress(r.Contract) || !isWord(r.Method, maxShort):
+			return invalid("%s[%d] needs a contract, and a method or type", field, i)
+		case decodedMethods[r.Method] != "":
+			return invalid("%s[%d]: %s cannot be listed as a call; tokens and limits allow payments, and safes allows Safe transactions",
+				field, i, decodedMethods[r.Method])
+		case twice:
+			return invalid("%s[%d] is listed twice", field, i)
+		}
+	}
+	return nil
+}
+
+// check adds the limit's destinations to grouped, which has those of the limits before it.
+func (l Limit) check(c *ChainRules, grouped map[[2]string]bool) error {
+	a, known := c.assetNamed(l.Asset)
+	switch {
+	case !known:
+		return invalid("asset %q is neither %s nor one of the tokens", clip(l.Asset), c.coin().Symbol)
+	case len(l.To) == 0:
+		return invalid("to is missing: give a list of addresses, %s or %s", ToAny, ToOwn)
+	case l.PerPeriod == "" && l.ApprovalAfter == "":
+		return invalid("a limit needs per_period or approval_after, because any amount can be split into small transactions")
+	case len(l.ConfirmedBy) > 0 && !warrant.Verifiable(l.ConfirmedBy):
+		return invalid("confirmed_by is not an Ed25519, P-256 or P-384 public key")
+	}
+	for _, to := range l.To {
+		if group := to == ToAny || to == ToOwn; group && len(l.To) > 1 || !group && !isAddress(to) {
+			return invalid("to must be a list of addresses, or only %s, or only %s", ToAny, ToOwn)
+		}
+		if grouped[[2]string{l.Asset, to}] {
+			return invalid("%s to %s is listed twice", l.Asset, to)
+		}
+		grouped[[2]string{l.Asset, to}] = true
+	}
+	return cmp.Or(l.PerTransaction.check("per_transaction", a.Decimals), l.PerPeriod.check("per_period", a.Decimals),
+		l.ApprovalAfter.check("approval_after", a.Decimals))
+}
+
+// isWord accepts printable ASCII without the characters that separate the fields of an event.
+func isWord(s string, limit int) bool {
+	return s != "" && len(s) <= limit && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == ',' })
+}
+
+// isAddress accepts what could be an address, and cannot be taken for a symbol or a group.
+func isAddress(s string) bool { return len(s) > maxSymbol && isWord(s, maxDestination) }
+
+func chainName(id uint64) string {
+	if id == 0 {
+		return string(Bitcoin)
+	}
+	return fmt.Sprintf("chain %d", id)
+}
+
+func (a Approvers) group() string { return cmp.Or(a.Group, CustodiansGroup) }
+
+// The words for approvers keep the parts of a rule on one line: see Words.
+
+func (a Asset) word() string {
+	return fmt.Sprintf("%s is %s, with %d decimals", a.Symbol, a.Contract, a.Decimals)
+}
+
+func (r CallRule) word() string {
+	return fmt.Sprintf("%s on %s, approval=%t", r.Method, r.Contract, r.Approval)
+}
+
+func (l Limit) word() string {
+	return fmt.Sprintf("%s to %s: per_transaction=%s per_period=%s approval_after=%s confirmed_by=%s", l.Asset, strings.Join(l.To, ", "),
+		cmp.Or(l.PerTransaction, "unlimited"), cmp.Or(l.PerPeriod, "unlimited"), cmp.Or(l.ApprovalAfter, "never"),
+		cmp.Or(base64.StdEncoding.EncodeToString(l.ConfirmedBy), "nobody"))
+}
