@@ -100,7 +100,7 @@ type CallRule struct {
 // decodedMethods are always decoded, and decided by limits or as a Safe transaction. A rule for calls must not seem to allow them.
 var decodedMethods = map[string]string{
 	"0xa9059cbb": "transfer", "0x095ea7b3": "approve", "0x39509351": "increaseAllowance", "0x23b872dd": "transferFrom",
-	"0x6a761202": "execTransaction",
+	"0xd73dd623": "increaseApproval", "0x6a761202": "execTransaction",
 }
 
 // Chain finds the rules of a chain; nil if there are none.

@@ -177,7 +177,6 @@ func (d *decision) detail() string {
 
 // SignedTransaction is an entry of a wallet's history.
 type SignedTransaction struct {
-	Event                                                           Event
 	Kind                                                            TransferKind
 	ChainID                                                         uint64
 	ID, From, Nonce, MaxFee, Contract, Method, Withdrawal, Replaces string
@@ -193,7 +192,7 @@ type SignedPayment struct {
 
 // ReadSigned takes apart an event whose subject is a WalletSubject.
 func ReadSigned(e Event) SignedTransaction {
-	t, fields := SignedTransaction{Event: e}, map[string]string{}
+	t, fields := SignedTransaction{}, map[string]string{}
 	for field := range strings.FieldsSeq(e.Detail) {
 		name, value, _ := strings.Cut(field, "=")
 		if parts := strings.Split(value, ","); len(parts) == 3 {

@@ -15,8 +15,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/backup"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/journal"
+	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/wallet"
 )
 
 // Backups writes backups of the cluster from this node's state and disk. It needs no master.
@@ -28,6 +30,19 @@ type Backups struct {
 	now      func() time.Time
 	taken    func()       // see Config.BackedUp
 	writing  atomic.Int32 // how many backups are under way
+
+	wallets *wallet.Keeper               // hears of each backup
+	own     func() *members.BackupStatus // see Config.Backups
+}
+
+// react tells the wallets of the backups that this node makes by itself.
+func (b *Backups) react() {
+	if b.own == nil {
+		return
+	}
+	if last := b.own(); last != nil {
+		b.wallets.NoteBackup(last.Index)
+	}
 }
 
 // keeping lets no event leave while a backup is written: that reads the log last, from the floor of the state with which it began.
@@ -59,6 +74,7 @@ func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (ba
 	m, err := b.write(ctx, s, alone, w)
 	if err == nil {
 		b.plane.Logger.Info("a client took a backup", "client", c.ID, "index", m.Index)
+		b.wallets.BackedUp(ctx, m.Index)
 		if b.taken != nil {
 			b.taken()
 		}

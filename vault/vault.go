@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/replica"
 	"github.com/conclave-vault/conclave/vault/seal"
 	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/wallet"
 	"github.com/conclave-vault/conclave/vault/webauthn"
 )
 
@@ -114,6 +115,7 @@ type Vault struct {
 	Factors      *Factors
 	SecurityKeys webauthn.Party
 	Issuers      *issuer.Keeper
+	Wallets      *wallet.Keeper
 	Keys         *Keys
 	Crypto       *Crypto
 	Classes      *Classes
@@ -187,6 +189,8 @@ func New(cfg Config) (*Vault, error) {
 	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
 	v.SecurityKeys = webauthn.Party{Plane: v.Control, Secret: v.Members.Secret}
 	v.Issuers = issuer.New(v.Control, g)
+	v.Wallets = wallet.New(v.Control, g)
+	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
@@ -225,4 +229,5 @@ func (v *Vault) react(s *fsm.State) {
 	v.budgets.react(s)
 	v.Members.React(s)
 	v.Authority.react(s)
+	v.Backups.react()
 }

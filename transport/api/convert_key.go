@@ -85,6 +85,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		Description: k.Meta().Description, Purpose: k.Meta().Purpose, Links: each(k.Meta().Links, linkToPB), Revision: k.Revision,
 		RotateEvery: period(k.RotateEvery), PublicOnly: k.PublicOnly, Issues: string(k.Issues), FirstOwner: string(k.FirstOwner),
 		Derived: k.Derivation != fsm.DerivationNone, Convergent: k.Derivation == fsm.DerivationConvergent, NoRotation: k.NoRotation,
+		Wallet: string(k.Wallet),
 	}
 }
 

@@ -117,6 +117,16 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Issuers_RevokeIssued_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_GetPublished_FullMethodName:       {CostOf: costOfPublished, Anonymous: true, Relayed: true},
 
+	vaultpb.Wallets_CreateWallet_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_GetWallet_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_ListWallets_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_GetWalletAddress_FullMethodName: {Cost: pipeline.Lookup, Relayed: true},
+	vaultpb.Wallets_SetWalletRules_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_ReleaseWallet_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_SignTransaction_FullMethodName:  {Cost: pipeline.KeyUse, Action: fsm.OpSignTransfer, Relayed: true},
+	vaultpb.Wallets_CheckTransaction_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_WalletHistory_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Log_ListEvents_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Log_ReadRecords_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Log_TreeHeads_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},

@@ -71,6 +71,7 @@ func New(node string, v *vault.Vault) pipeline.API {
 		vaultpb.RegisterApprovalsServer(r, approvalsServer{answering: a})
 		vaultpb.RegisterLoginsServer(r, loginsServer{answering: a})
 		vaultpb.RegisterIssuersServer(r, issuersServer{answering: a})
+		vaultpb.RegisterWalletsServer(r, walletsServer{answering: a})
 		vaultpb.RegisterLogServer(r, logServer{answering: a})
 		vaultpb.RegisterCeremoniesServer(r, ceremoniesServer{answering: a})
 	}}

@@ -519,6 +519,54 @@ func (c *Client) GetPublished(ctx context.Context, in *vaultpb.GetPublishedReque
 	return invoke[vaultpb.GetPublishedReply](ctx, c, vaultpb.Issuers_GetPublished_FullMethodName, in, opts)
 }
 
+// CreateWallet generates a wallet, or imports one. It needs the permission key.create, or key.import.
+func (c *Client) CreateWallet(ctx context.Context, in *vaultpb.CreateWalletRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
+	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_CreateWallet_FullMethodName, in, opts)
+}
+
+// GetWallet returns a wallet with its rules, and what is left of its limits.
+func (c *Client) GetWallet(ctx context.Context, in *vaultpb.GetWalletRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
+	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_GetWallet_FullMethodName, in, opts)
+}
+
+// ListWallets lists the wallets that the caller may see, sorted by name and without their rules.
+func (c *Client) ListWallets(ctx context.Context, in *vaultpb.ListWalletsRequest, opts ...grpc.CallOption) (*vaultpb.ListWalletsReply, error) {
+	return invoke[vaultpb.ListWalletsReply](ctx, c, vaultpb.Wallets_ListWallets_FullMethodName, in, opts)
+}
+
+// GetWalletAddress returns one of a wallet's addresses, and what watch-only software needs to derive the others.
+func (c *Client) GetWalletAddress(ctx context.Context, in *vaultpb.GetWalletAddressRequest, opts ...grpc.CallOption) (*vaultpb.WalletAddressReply, error) {
+	return invoke[vaultpb.WalletAddressReply](ctx, c, vaultpb.Wallets_GetWalletAddress_FullMethodName, in, opts)
+}
+
+// SetWalletRules replaces a wallet's rules. Rules that are not provably tighter need the wallet's approvers. When the call returns, no
+// node signs under the old rules.
+func (c *Client) SetWalletRules(ctx context.Context, in *vaultpb.SetWalletRulesRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
+	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_SetWalletRules_FullMethodName, in, opts)
+}
+
+// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+func (c *Client) ReleaseWallet(ctx context.Context, in *vaultpb.ReleaseWalletRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
+	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_ReleaseWallet_FullMethodName, in, opts)
+}
+
+// SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
+// is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
+// it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.
+func (c *Client) SignTransaction(ctx context.Context, in *vaultpb.SignTransactionRequest, opts ...grpc.CallOption) (*vaultpb.SignTransactionReply, error) {
+	return invoke[vaultpb.SignTransactionReply](ctx, c, vaultpb.Wallets_SignTransaction_FullMethodName, in, opts)
+}
+
+// CheckTransaction explains what SignTransaction would decide. It signs nothing, spends nothing and opens no request.
+func (c *Client) CheckTransaction(ctx context.Context, in *vaultpb.SignTransactionRequest, opts ...grpc.CallOption) (*vaultpb.CheckTransactionReply, error) {
+	return invoke[vaultpb.CheckTransactionReply](ctx, c, vaultpb.Wallets_CheckTransaction_FullMethodName, in, opts)
+}
+
+// WalletHistory lists what a wallet has signed, oldest first. The first page also has its open allowances.
+func (c *Client) WalletHistory(ctx context.Context, in *vaultpb.WalletHistoryRequest, opts ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error) {
+	return invoke[vaultpb.WalletHistoryReply](ctx, c, vaultpb.Wallets_WalletHistory_FullMethodName, in, opts)
+}
+
 // ListEvents lists the events of the lifecycle log, oldest first and optionally filtered.
 func (c *Client) ListEvents(ctx context.Context, in *vaultpb.ListEventsRequest, opts ...grpc.CallOption) (*vaultpb.EventList, error) {
 	return invoke[vaultpb.EventList](ctx, c, vaultpb.Log_ListEvents_FullMethodName, in, opts)

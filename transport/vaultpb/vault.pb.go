@@ -2155,6 +2155,7 @@ type Key struct {
 	Derived        bool                   `protobuf:"varint,60,opt,name=derived,proto3" json:"derived,omitempty"`                                      // see CreateKeyRequest
 	Convergent     bool                   `protobuf:"varint,61,opt,name=convergent,proto3" json:"convergent,omitempty"`                                // see CreateKeyRequest
 	NoRotation     bool                   `protobuf:"varint,62,opt,name=no_rotation,json=noRotation,proto3" json:"no_rotation,omitempty"`              // see CreateKeyRequest
+	Wallet         string                 `protobuf:"bytes,70,opt,name=wallet,proto3" json:"wallet,omitempty"`                                         // ethereum or bitcoin: the key signs only through the service Wallets; empty: it is not a wallet
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2383,6 +2384,13 @@ func (x *Key) GetNoRotation() bool {
 		return x.NoRotation
 	}
 	return false
+}
+
+func (x *Key) GetWallet() string {
+	if x != nil {
+		return x.Wallet
+	}
+	return ""
 }
 
 type KeyVersion struct {
@@ -15588,6 +15596,2235 @@ func (x *ProvenRecord) GetPath() [][]byte {
 	return nil
 }
 
+// WalletRules say what a wallet signs. Whatever they do not allow is refused. Amounts are decimal numbers in the asset's own unit, such
+// as "0.02" for ether.
+type WalletRules struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Period        *durationpb.Duration   `protobuf:"bytes,1,opt,name=period,proto3" json:"period,omitempty"`        // length of the sliding window
+	Approvers     *WalletApprovers       `protobuf:"bytes,2,opt,name=approvers,proto3" json:"approvers,omitempty"`  // absent: as many custodians as their threshold
+	Rescue        string                 `protobuf:"bytes,3,opt,name=rescue,proto3" json:"rescue,omitempty"`        // the address that a compromised or deactivated wallet can still pay; empty: none
+	Addresses     uint32                 `protobuf:"varint,4,opt,name=addresses,proto3" json:"addresses,omitempty"` // an HD wallet uses the indexes below this number; 0: a million
+	Chains        []*ChainRules          `protobuf:"bytes,5,rep,name=chains,proto3" json:"chains,omitempty"`        // a Bitcoin wallet has one, without a chain id
+	Messages      []string               `protobuf:"bytes,6,rep,name=messages,proto3" json:"messages,omitempty"`    // a plain message (EIP-191) is signed if it is text that begins with one of these
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletRules) Reset() {
+	*x = WalletRules{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletRules) ProtoMessage() {}
+
+func (x *WalletRules) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
+func (*WalletRules) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+}
+
+func (x *WalletRules) GetPeriod() *durationpb.Duration {
+	if x != nil {
+		return x.Period
+	}
+	return nil
+}
+
+func (x *WalletRules) GetApprovers() *WalletApprovers {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
+func (x *WalletRules) GetRescue() string {
+	if x != nil {
+		return x.Rescue
+	}
+	return ""
+}
+
+func (x *WalletRules) GetAddresses() uint32 {
+	if x != nil {
+		return x.Addresses
+	}
+	return 0
+}
+
+func (x *WalletRules) GetChains() []*ChainRules {
+	if x != nil {
+		return x.Chains
+	}
+	return nil
+}
+
+func (x *WalletRules) GetMessages() []string {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+type WalletApprovers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: the custodians
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletApprovers) Reset() {
+	*x = WalletApprovers{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletApprovers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletApprovers) ProtoMessage() {}
+
+func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
+func (*WalletApprovers) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+}
+
+func (x *WalletApprovers) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *WalletApprovers) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type ChainRules struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ChainId       uint64                 `protobuf:"varint,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Native        string                 `protobuf:"bytes,2,opt,name=native,proto3" json:"native,omitempty"` // the symbol of the chain's own coin; empty: ETH or BTC
+	Fees          *FeeRules              `protobuf:"bytes,3,opt,name=fees,proto3" json:"fees,omitempty"`
+	Tokens        []*WalletToken         `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Limits        []*WalletLimit         `protobuf:"bytes,5,rep,name=limits,proto3" json:"limits,omitempty"`
+	Calls         []*CallRule            `protobuf:"bytes,6,rep,name=calls,proto3" json:"calls,omitempty"`
+	TypedData     []*TypedDataRule       `protobuf:"bytes,7,rep,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"`
+	Safes         []string               `protobuf:"bytes,8,rep,name=safes,proto3" json:"safes,omitempty"`                                 // Safes whose transactions the wallet signs, always with its approvers
+	MaxCalldata   uint32                 `protobuf:"varint,9,opt,name=max_calldata,json=maxCalldata,proto3" json:"max_calldata,omitempty"` // bytes; 0: 4096
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChainRules) Reset() {
+	*x = ChainRules{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChainRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChainRules) ProtoMessage() {}
+
+func (x *ChainRules) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
+func (*ChainRules) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+}
+
+func (x *ChainRules) GetChainId() uint64 {
+	if x != nil {
+		return x.ChainId
+	}
+	return 0
+}
+
+func (x *ChainRules) GetNative() string {
+	if x != nil {
+		return x.Native
+	}
+	return ""
+}
+
+func (x *ChainRules) GetFees() *FeeRules {
+	if x != nil {
+		return x.Fees
+	}
+	return nil
+}
+
+func (x *ChainRules) GetTokens() []*WalletToken {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *ChainRules) GetLimits() []*WalletLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *ChainRules) GetCalls() []*CallRule {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *ChainRules) GetTypedData() []*TypedDataRule {
+	if x != nil {
+		return x.TypedData
+	}
+	return nil
+}
+
+func (x *ChainRules) GetSafes() []string {
+	if x != nil {
+		return x.Safes
+	}
+	return nil
+}
+
+func (x *ChainRules) GetMaxCalldata() uint32 {
+	if x != nil {
+		return x.MaxCalldata
+	}
+	return 0
+}
+
+type FeeRules struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	PerTransaction string                 `protobuf:"bytes,1,opt,name=per_transaction,json=perTransaction,proto3" json:"per_transaction,omitempty"`
+	PerPeriod      string                 `protobuf:"bytes,2,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`
+	DataPerByte    string                 `protobuf:"bytes,3,opt,name=data_per_byte,json=dataPerByte,proto3" json:"data_per_byte,omitempty"` // an estimate of an L2's data fee, added for each byte of a transaction; empty: none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *FeeRules) Reset() {
+	*x = FeeRules{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeeRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeeRules) ProtoMessage() {}
+
+func (x *FeeRules) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
+func (*FeeRules) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+}
+
+func (x *FeeRules) GetPerTransaction() string {
+	if x != nil {
+		return x.PerTransaction
+	}
+	return ""
+}
+
+func (x *FeeRules) GetPerPeriod() string {
+	if x != nil {
+		return x.PerPeriod
+	}
+	return ""
+}
+
+func (x *FeeRules) GetDataPerByte() string {
+	if x != nil {
+		return x.DataPerByte
+	}
+	return ""
+}
+
+// WalletToken names an ERC-20 token.
+type WalletToken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Symbol        string                 `protobuf:"bytes,1,opt,name=symbol,proto3" json:"symbol,omitempty"`
+	Contract      string                 `protobuf:"bytes,2,opt,name=contract,proto3" json:"contract,omitempty"`
+	Decimals      uint32                 `protobuf:"varint,3,opt,name=decimals,proto3" json:"decimals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletToken) Reset() {
+	*x = WalletToken{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletToken) ProtoMessage() {}
+
+func (x *WalletToken) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
+func (*WalletToken) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+}
+
+func (x *WalletToken) GetSymbol() string {
+	if x != nil {
+		return x.Symbol
+	}
+	return ""
+}
+
+func (x *WalletToken) GetContract() string {
+	if x != nil {
+		return x.Contract
+	}
+	return ""
+}
+
+func (x *WalletToken) GetDecimals() uint32 {
+	if x != nil {
+		return x.Decimals
+	}
+	return 0
+}
+
+// WalletLimit allows payments of one asset to one group of destinations. An empty amount sets no limit of its kind.
+type WalletLimit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Asset string                 `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"` // the chain's own coin, or a token's symbol
+	// Addresses; or "own" for the wallet's own addresses; or "any" for every address that no other limit of the asset lists.
+	To             []string `protobuf:"bytes,2,rep,name=to,proto3" json:"to,omitempty"`
+	PerTransaction string   `protobuf:"bytes,3,opt,name=per_transaction,json=perTransaction,proto3" json:"per_transaction,omitempty"`
+	PerPeriod      string   `protobuf:"bytes,4,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`
+	ApprovalAfter  string   `protobuf:"bytes,5,opt,name=approval_after,json=approvalAfter,proto3" json:"approval_after,omitempty"` // approvers must agree once the period's total would exceed this
+	ConfirmedBy    string   `protobuf:"bytes,6,opt,name=confirmed_by,json=confirmedBy,proto3" json:"confirmed_by,omitempty"`       // PEM or base64 of an Ed25519, P-256 or P-384 public key, whose holder must confirm each withdrawal
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *WalletLimit) Reset() {
+	*x = WalletLimit{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletLimit) ProtoMessage() {}
+
+func (x *WalletLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
+func (*WalletLimit) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+}
+
+func (x *WalletLimit) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetTo() []string {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *WalletLimit) GetPerTransaction() string {
+	if x != nil {
+		return x.PerTransaction
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetPerPeriod() string {
+	if x != nil {
+		return x.PerPeriod
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetApprovalAfter() string {
+	if x != nil {
+		return x.ApprovalAfter
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetConfirmedBy() string {
+	if x != nil {
+		return x.ConfirmedBy
+	}
+	return ""
+}
+
+// CallRule allows calls of one method of a contract, with any arguments.
+type CallRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Contract      string                 `protobuf:"bytes,1,opt,name=contract,proto3" json:"contract,omitempty"`
+	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`      // a selector such as 0xd0e30db0, or a signature such as deposit()
+	Approval      bool                   `protobuf:"varint,3,opt,name=approval,proto3" json:"approval,omitempty"` // each call needs the approvers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallRule) Reset() {
+	*x = CallRule{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallRule) ProtoMessage() {}
+
+func (x *CallRule) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
+func (*CallRule) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+}
+
+func (x *CallRule) GetContract() string {
+	if x != nil {
+		return x.Contract
+	}
+	return ""
+}
+
+func (x *CallRule) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *CallRule) GetApproval() bool {
+	if x != nil {
+		return x.Approval
+	}
+	return false
+}
+
+// TypedDataRule allows EIP-712 messages of one type for one verifying contract.
+type TypedDataRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Contract      string                 `protobuf:"bytes,1,opt,name=contract,proto3" json:"contract,omitempty"`
+	Type          string                 `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`          // the primary type
+	Approval      bool                   `protobuf:"varint,3,opt,name=approval,proto3" json:"approval,omitempty"` // each message needs the approvers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TypedDataRule) Reset() {
+	*x = TypedDataRule{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TypedDataRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TypedDataRule) ProtoMessage() {}
+
+func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
+func (*TypedDataRule) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+}
+
+func (x *TypedDataRule) GetContract() string {
+	if x != nil {
+		return x.Contract
+	}
+	return ""
+}
+
+func (x *TypedDataRule) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *TypedDataRule) GetApproval() bool {
+	if x != nil {
+		return x.Approval
+	}
+	return false
+}
+
+type Wallet struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Chain           string                 `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`     // ethereum or bitcoin
+	State           string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`     // of its key
+	Address         string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // of an HD wallet: at the path 0/0
+	Hd              bool                   `protobuf:"varint,5,opt,name=hd,proto3" json:"hd,omitempty"`
+	Network         string                 `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Bitcoin only
+	Script          string                 `protobuf:"bytes,7,opt,name=script,proto3" json:"script,omitempty"`   // Bitcoin only
+	Held            bool                   `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`      // after a restore or a recovery it signs nothing until ReleaseWallet
+	BackedUp        bool                   `protobuf:"varint,9,opt,name=backed_up,json=backedUp,proto3" json:"backed_up,omitempty"`
+	Rules           *WalletRules           `protobuf:"bytes,10,opt,name=rules,proto3" json:"rules,omitempty"`
+	Limits          []*LimitUse            `protobuf:"bytes,11,rep,name=limits,proto3" json:"limits,omitempty"`
+	PendingRequests []string               `protobuf:"bytes,12,rep,name=pending_requests,json=pendingRequests,proto3" json:"pending_requests,omitempty"` // ids of the requests for transfers that wait for approval, or to be signed
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Wallet) Reset() {
+	*x = Wallet{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Wallet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Wallet) ProtoMessage() {}
+
+func (x *Wallet) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
+func (*Wallet) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+}
+
+func (x *Wallet) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Wallet) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *Wallet) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Wallet) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Wallet) GetHd() bool {
+	if x != nil {
+		return x.Hd
+	}
+	return false
+}
+
+func (x *Wallet) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *Wallet) GetScript() string {
+	if x != nil {
+		return x.Script
+	}
+	return ""
+}
+
+func (x *Wallet) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
+func (x *Wallet) GetBackedUp() bool {
+	if x != nil {
+		return x.BackedUp
+	}
+	return false
+}
+
+func (x *Wallet) GetRules() *WalletRules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Wallet) GetLimits() []*LimitUse {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *Wallet) GetPendingRequests() []string {
+	if x != nil {
+		return x.PendingRequests
+	}
+	return nil
+}
+
+// LimitUse is how much of a limit is spent in the present window.
+type LimitUse struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	ChainId         uint64                 `protobuf:"varint,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Asset           string                 `protobuf:"bytes,2,opt,name=asset,proto3" json:"asset,omitempty"`
+	To              []string               `protobuf:"bytes,3,rep,name=to,proto3" json:"to,omitempty"` // as in WalletLimit; "fees" for the limit on fees
+	Spent           string                 `protobuf:"bytes,4,opt,name=spent,proto3" json:"spent,omitempty"`
+	PerPeriod       string                 `protobuf:"bytes,5,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`                   // empty: no limit
+	Remaining       string                 `protobuf:"bytes,6,opt,name=remaining,proto3" json:"remaining,omitempty"`                                    // empty: no limit
+	WithoutApproval string                 `protobuf:"bytes,7,opt,name=without_approval,json=withoutApproval,proto3" json:"without_approval,omitempty"` // what can still be spent before approval_after; empty: the limit has none
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *LimitUse) Reset() {
+	*x = LimitUse{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitUse) ProtoMessage() {}
+
+func (x *LimitUse) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
+func (*LimitUse) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+}
+
+func (x *LimitUse) GetChainId() uint64 {
+	if x != nil {
+		return x.ChainId
+	}
+	return 0
+}
+
+func (x *LimitUse) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *LimitUse) GetTo() []string {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *LimitUse) GetSpent() string {
+	if x != nil {
+		return x.Spent
+	}
+	return ""
+}
+
+func (x *LimitUse) GetPerPeriod() string {
+	if x != nil {
+		return x.PerPeriod
+	}
+	return ""
+}
+
+func (x *LimitUse) GetRemaining() string {
+	if x != nil {
+		return x.Remaining
+	}
+	return ""
+}
+
+func (x *LimitUse) GetWithoutApproval() string {
+	if x != nil {
+		return x.WithoutApproval
+	}
+	return ""
+}
+
+type CreateWalletRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RequestId   string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Chain       string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"` // ethereum or bitcoin
+	Rules       *WalletRules           `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
+	Hd          bool                   `protobuf:"varint,5,opt,name=hd,proto3" json:"hd,omitempty"`          // BIP-32; needs soft tokens
+	Network     string                 `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Bitcoin: mainnet, testnet, signet or regtest; empty: mainnet
+	Script      string                 `protobuf:"bytes,7,opt,name=script,proto3" json:"script,omitempty"`   // Bitcoin: p2wpkh, or taproot, which needs soft tokens; empty: p2wpkh
+	Class       string                 `protobuf:"bytes,8,opt,name=class,proto3" json:"class,omitempty"`     // empty: standard
+	Labels      []*Label               `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty"`
+	Description string                 `protobuf:"bytes,10,opt,name=description,proto3" json:"description,omitempty"`
+	// To import a wallet, wrap its private key as for ImportKey. The algorithm is bip32-secp256k1 for an HD or Taproot wallet, and otherwise
+	// ecdsa-secp256k1. The private key of an HD wallet is that of its account.
+	ImportKey     string `protobuf:"bytes,11,opt,name=import_key,json=importKey,proto3" json:"import_key,omitempty"`
+	Wrapped       []byte `protobuf:"bytes,12,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
+	Xpub          string `protobuf:"bytes,13,opt,name=xpub,proto3" json:"xpub,omitempty"` // of an imported HD wallet: the account's extended public key with its origin, as [FINGERPRINT/PATH]XPUB
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateWalletRequest) Reset() {
+	*x = CreateWalletRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateWalletRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateWalletRequest) ProtoMessage() {}
+
+func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
+func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+}
+
+func (x *CreateWalletRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetRules() *WalletRules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *CreateWalletRequest) GetHd() bool {
+	if x != nil {
+		return x.Hd
+	}
+	return false
+}
+
+func (x *CreateWalletRequest) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetScript() string {
+	if x != nil {
+		return x.Script
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *CreateWalletRequest) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetImportKey() string {
+	if x != nil {
+		return x.ImportKey
+	}
+	return ""
+}
+
+func (x *CreateWalletRequest) GetWrapped() []byte {
+	if x != nil {
+		return x.Wrapped
+	}
+	return nil
+}
+
+func (x *CreateWalletRequest) GetXpub() string {
+	if x != nil {
+		return x.Xpub
+	}
+	return ""
+}
+
+type WalletReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wallet        *Wallet                `protobuf:"bytes,1,opt,name=wallet,proto3" json:"wallet,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletReply) Reset() {
+	*x = WalletReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletReply) ProtoMessage() {}
+
+func (x *WalletReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
+func (*WalletReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+}
+
+func (x *WalletReply) GetWallet() *Wallet {
+	if x != nil {
+		return x.Wallet
+	}
+	return nil
+}
+
+func (x *WalletReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *WalletReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type GetWalletRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetWalletRequest) Reset() {
+	*x = GetWalletRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetWalletRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetWalletRequest) ProtoMessage() {}
+
+func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
+func (*GetWalletRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+}
+
+func (x *GetWalletRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ListWalletsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Signable      bool                   `protobuf:"varint,3,opt,name=signable,proto3" json:"signable,omitempty"` // only the wallets with which the caller may sign
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWalletsRequest) Reset() {
+	*x = ListWalletsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWalletsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWalletsRequest) ProtoMessage() {}
+
+func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
+func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+}
+
+func (x *ListWalletsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListWalletsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListWalletsRequest) GetSignable() bool {
+	if x != nil {
+		return x.Signable
+	}
+	return false
+}
+
+type ListWalletsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Wallet              `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWalletsReply) Reset() {
+	*x = ListWalletsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWalletsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWalletsReply) ProtoMessage() {}
+
+func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
+func (*ListWalletsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+}
+
+func (x *ListWalletsReply) GetItems() []*Wallet {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListWalletsReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListWalletsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type GetWalletAddressRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"` // of an HD wallet, such as 0/5; empty: 0/0
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetWalletAddressRequest) Reset() {
+	*x = GetWalletAddressRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetWalletAddressRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetWalletAddressRequest) ProtoMessage() {}
+
+func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
+func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+}
+
+func (x *GetWalletAddressRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetWalletAddressRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type WalletAddressReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Xpub          string                 `protobuf:"bytes,3,opt,name=xpub,proto3" json:"xpub,omitempty"`                                  // of an HD wallet
+	Descriptors   []string               `protobuf:"bytes,4,rep,name=descriptors,proto3" json:"descriptors,omitempty"`                    // Bitcoin: output descriptors for receiving and, of an HD wallet, for change
+	ElectrumKey   string                 `protobuf:"bytes,5,opt,name=electrum_key,json=electrumKey,proto3" json:"electrum_key,omitempty"` // of an HD P2WPKH wallet: the xpub in Electrum's form
+	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletAddressReply) Reset() {
+	*x = WalletAddressReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletAddressReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletAddressReply) ProtoMessage() {}
+
+func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
+func (*WalletAddressReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+}
+
+func (x *WalletAddressReply) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *WalletAddressReply) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *WalletAddressReply) GetXpub() string {
+	if x != nil {
+		return x.Xpub
+	}
+	return ""
+}
+
+func (x *WalletAddressReply) GetDescriptors() []string {
+	if x != nil {
+		return x.Descriptors
+	}
+	return nil
+}
+
+func (x *WalletAddressReply) GetElectrumKey() string {
+	if x != nil {
+		return x.ElectrumKey
+	}
+	return ""
+}
+
+func (x *WalletAddressReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *WalletAddressReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type SetWalletRulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Rules         *WalletRules           `protobuf:"bytes,3,opt,name=rules,proto3" json:"rules,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetWalletRulesRequest) Reset() {
+	*x = SetWalletRulesRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetWalletRulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetWalletRulesRequest) ProtoMessage() {}
+
+func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
+func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+}
+
+func (x *SetWalletRulesRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *SetWalletRulesRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetWalletRulesRequest) GetRules() *WalletRules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *SetWalletRulesRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ReleaseWalletRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseWalletRequest) Reset() {
+	*x = ReleaseWalletRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseWalletRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseWalletRequest) ProtoMessage() {}
+
+func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+}
+
+func (x *ReleaseWalletRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ReleaseWalletRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReleaseWalletRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// SignTransactionRequest has exactly one of transaction, typed_data, message and psbt.
+type SignTransactionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                            // empty: the Ethereum wallet whose address is the sender
+	Transaction   string                 `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`              // the JSON object of eth_signTransaction
+	TypedData     string                 `protobuf:"bytes,3,opt,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"` // the JSON object of EIP-712
+	Message       []byte                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                      // a plain message (EIP-191)
+	Psbt          []byte                 `protobuf:"bytes,5,opt,name=psbt,proto3" json:"psbt,omitempty"`                            // binary, base64 or hex
+	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`                            // Ethereum: the sender's address, which is checked; empty: the transaction's, or whichever the path leads to
+	Path          string                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                            // Ethereum: the sender's path in an HD wallet; empty: 0/0
+	ToPath        string                 `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum: the recipient's path, if it is one of the wallet's own addresses
+	Confirmation  *Confirmation          `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignTransactionRequest) Reset() {
+	*x = SignTransactionRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignTransactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignTransactionRequest) ProtoMessage() {}
+
+func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
+func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+}
+
+func (x *SignTransactionRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetTransaction() string {
+	if x != nil {
+		return x.Transaction
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetTypedData() string {
+	if x != nil {
+		return x.TypedData
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *SignTransactionRequest) GetPsbt() []byte {
+	if x != nil {
+		return x.Psbt
+	}
+	return nil
+}
+
+func (x *SignTransactionRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetToPath() string {
+	if x != nil {
+		return x.ToPath
+	}
+	return ""
+}
+
+func (x *SignTransactionRequest) GetConfirmation() *Confirmation {
+	if x != nil {
+		return x.Confirmation
+	}
+	return nil
+}
+
+// Confirmation is a second service's signature over a withdrawal. CheckTransaction returns the text that it covers.
+type Confirmation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithdrawalId  string                 `protobuf:"bytes,1,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"` // is accepted for one nonce, or one set of Bitcoin transactions that share an input
+	IssuedAt      int64                  `protobuf:"varint,2,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`            // Unix seconds; a confirmation is valid for 24 hours
+	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`                           // Ed25519; or ECDSA in DER or as r and s, with SHA-256 on P-256 and SHA-384 on P-384
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Confirmation) Reset() {
+	*x = Confirmation{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Confirmation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Confirmation) ProtoMessage() {}
+
+func (x *Confirmation) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
+func (*Confirmation) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+}
+
+func (x *Confirmation) GetWithdrawalId() string {
+	if x != nil {
+		return x.WithdrawalId
+	}
+	return ""
+}
+
+func (x *Confirmation) GetIssuedAt() int64 {
+	if x != nil {
+		return x.IssuedAt
+	}
+	return 0
+}
+
+func (x *Confirmation) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type SignTransactionReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // signed, and ready to broadcast; empty for a message
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                   // the transaction's hash or id, or the message's digest
+	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`     // of a message: r, s and v
+	Psbt          []byte                 `protobuf:"bytes,4,opt,name=psbt,proto3" json:"psbt,omitempty"`               // with the signatures added
+	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignTransactionReply) Reset() {
+	*x = SignTransactionReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignTransactionReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignTransactionReply) ProtoMessage() {}
+
+func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
+func (*SignTransactionReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+}
+
+func (x *SignTransactionReply) GetTransaction() []byte {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
+func (x *SignTransactionReply) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SignTransactionReply) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+func (x *SignTransactionReply) GetPsbt() []byte {
+	if x != nil {
+		return x.Psbt
+	}
+	return nil
+}
+
+func (x *SignTransactionReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type CheckTransactionReply struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Decision         string                 `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"`                                         // allowed, needs-approval or refused
+	Reason           string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                                             // why it needs approval, or is refused
+	Transfer         []string               `protobuf:"bytes,3,rep,name=transfer,proto3" json:"transfer,omitempty"`                                         // the decoded transfer, as approvers would see it
+	Limits           []*LimitUse            `protobuf:"bytes,4,rep,name=limits,proto3" json:"limits,omitempty"`                                             // the limits that it counts against, as they would be afterwards
+	ConfirmationText string                 `protobuf:"bytes,5,opt,name=confirmation_text,json=confirmationText,proto3" json:"confirmation_text,omitempty"` // what the second service signs; only if the request has a withdrawal id
+	Index            uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CheckTransactionReply) Reset() {
+	*x = CheckTransactionReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTransactionReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTransactionReply) ProtoMessage() {}
+
+func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
+func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+}
+
+func (x *CheckTransactionReply) GetDecision() string {
+	if x != nil {
+		return x.Decision
+	}
+	return ""
+}
+
+func (x *CheckTransactionReply) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CheckTransactionReply) GetTransfer() []string {
+	if x != nil {
+		return x.Transfer
+	}
+	return nil
+}
+
+func (x *CheckTransactionReply) GetLimits() []*LimitUse {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *CheckTransactionReply) GetConfirmationText() string {
+	if x != nil {
+		return x.ConfirmationText
+	}
+	return ""
+}
+
+func (x *CheckTransactionReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type WalletHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	PageSize      int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletHistoryRequest) Reset() {
+	*x = WalletHistoryRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletHistoryRequest) ProtoMessage() {}
+
+func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
+func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+}
+
+func (x *WalletHistoryRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WalletHistoryRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *WalletHistoryRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type WalletHistoryReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*SignedTransaction   `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Allowances    []*Allowance           `protobuf:"bytes,3,rep,name=allowances,proto3" json:"allowances,omitempty"`
+	Archived      *LogFloor              `protobuf:"bytes,4,opt,name=archived,proto3" json:"archived,omitempty"` // present if older events are only in the archives
+	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletHistoryReply) Reset() {
+	*x = WalletHistoryReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletHistoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletHistoryReply) ProtoMessage() {}
+
+func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
+func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+}
+
+func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *WalletHistoryReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *WalletHistoryReply) GetAllowances() []*Allowance {
+	if x != nil {
+		return x.Allowances
+	}
+	return nil
+}
+
+func (x *WalletHistoryReply) GetArchived() *LogFloor {
+	if x != nil {
+		return x.Archived
+	}
+	return nil
+}
+
+func (x *WalletHistoryReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type SignedTransaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"` // transfer, cancellation, call, safe, typed-data or message
+	ChainId       uint64                 `protobuf:"varint,4,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Id            string                 `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`       // as in SignTransactionReply
+	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`   // Ethereum only
+	Nonce         string                 `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"` // of an Ethereum transaction
+	Payments      []*WalletPayment       `protobuf:"bytes,8,rep,name=payments,proto3" json:"payments,omitempty"`
+	MaxFee        string                 `protobuf:"bytes,9,opt,name=max_fee,json=maxFee,proto3" json:"max_fee,omitempty"`
+	Contract      string                 `protobuf:"bytes,10,opt,name=contract,proto3" json:"contract,omitempty"`
+	Method        string                 `protobuf:"bytes,11,opt,name=method,proto3" json:"method,omitempty"` // or the primary type of typed data
+	WithdrawalId  string                 `protobuf:"bytes,12,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"`
+	Replaces      string                 `protobuf:"bytes,13,opt,name=replaces,proto3" json:"replaces,omitempty"` // the id of the previous transaction, of which this one is a replacement
+	Approved      bool                   `protobuf:"varint,14,opt,name=approved,proto3" json:"approved,omitempty"`
+	Rescue        bool                   `protobuf:"varint,15,opt,name=rescue,proto3" json:"rescue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedTransaction) Reset() {
+	*x = SignedTransaction{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedTransaction) ProtoMessage() {}
+
+func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
+func (*SignedTransaction) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+}
+
+func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *SignedTransaction) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetChainId() uint64 {
+	if x != nil {
+		return x.ChainId
+	}
+	return 0
+}
+
+func (x *SignedTransaction) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetPayments() []*WalletPayment {
+	if x != nil {
+		return x.Payments
+	}
+	return nil
+}
+
+func (x *SignedTransaction) GetMaxFee() string {
+	if x != nil {
+		return x.MaxFee
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetContract() string {
+	if x != nil {
+		return x.Contract
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetWithdrawalId() string {
+	if x != nil {
+		return x.WithdrawalId
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetApproved() bool {
+	if x != nil {
+		return x.Approved
+	}
+	return false
+}
+
+func (x *SignedTransaction) GetRescue() bool {
+	if x != nil {
+		return x.Rescue
+	}
+	return false
+}
+
+type WalletPayment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Asset         string                 `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"` // a symbol; or the contract of a token that the rules do not list, whose amount is then in its smallest unit
+	Amount        string                 `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	Allowance     bool                   `protobuf:"varint,4,opt,name=allowance,proto3" json:"allowance,omitempty"` // the destination may take the amount later
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletPayment) Reset() {
+	*x = WalletPayment{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletPayment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletPayment) ProtoMessage() {}
+
+func (x *WalletPayment) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
+func (*WalletPayment) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+}
+
+func (x *WalletPayment) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *WalletPayment) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *WalletPayment) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *WalletPayment) GetAllowance() bool {
+	if x != nil {
+		return x.Allowance
+	}
+	return false
+}
+
+// Allowance is an amount that a spender may take, and that the wallet has not set to zero since.
+type Allowance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ChainId       uint64                 `protobuf:"varint,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Asset         string                 `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"` // as in WalletPayment
+	Contract      string                 `protobuf:"bytes,4,opt,name=contract,proto3" json:"contract,omitempty"`
+	Spender       string                 `protobuf:"bytes,5,opt,name=spender,proto3" json:"spender,omitempty"`
+	Amount        string                 `protobuf:"bytes,6,opt,name=amount,proto3" json:"amount,omitempty"`
+	Id            string                 `protobuf:"bytes,7,opt,name=id,proto3" json:"id,omitempty"` // of the transaction or message that gave it
+	Time          *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Allowance) Reset() {
+	*x = Allowance{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Allowance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Allowance) ProtoMessage() {}
+
+func (x *Allowance) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
+func (*Allowance) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+}
+
+func (x *Allowance) GetChainId() uint64 {
+	if x != nil {
+		return x.ChainId
+	}
+	return 0
+}
+
+func (x *Allowance) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Allowance) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *Allowance) GetContract() string {
+	if x != nil {
+		return x.Contract
+	}
+	return ""
+}
+
+func (x *Allowance) GetSpender() string {
+	if x != nil {
+		return x.Spender
+	}
+	return ""
+}
+
+func (x *Allowance) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *Allowance) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Allowance) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 type Issuer struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                 // name of the issuer's key
@@ -15606,7 +17843,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15618,7 +17855,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15631,7 +17868,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *Issuer) GetName() string {
@@ -15723,7 +17960,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15735,7 +17972,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15748,7 +17985,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -15843,7 +18080,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15855,7 +18092,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15868,7 +18105,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *Template) GetName() string {
@@ -15953,7 +18190,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15965,7 +18202,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15978,7 +18215,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *Issued) GetSerial() string {
@@ -16060,7 +18297,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16072,7 +18309,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16085,7 +18322,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -16105,7 +18342,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16117,7 +18354,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16130,7 +18367,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -16157,7 +18394,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16169,7 +18406,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16182,7 +18419,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -16210,7 +18447,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16222,7 +18459,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16235,7 +18472,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -16271,7 +18508,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16283,7 +18520,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16296,7 +18533,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -16338,7 +18575,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16350,7 +18587,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16363,7 +18600,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -16398,7 +18635,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16410,7 +18647,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16423,7 +18660,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -16457,7 +18694,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16469,7 +18706,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16482,7 +18719,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -16509,7 +18746,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16521,7 +18758,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16534,7 +18771,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -16571,7 +18808,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16583,7 +18820,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16596,7 +18833,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -16699,7 +18936,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16711,7 +18948,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16724,7 +18961,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -16797,7 +19034,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16809,7 +19046,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16822,7 +19059,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -16880,7 +19117,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16892,7 +19129,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16905,7 +19142,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -16958,7 +19195,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16970,7 +19207,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16983,7 +19220,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -17048,7 +19285,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17060,7 +19297,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17073,7 +19310,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -17121,7 +19358,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17133,7 +19370,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17146,7 +19383,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -17177,7 +19414,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17189,7 +19426,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17202,7 +19439,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -17258,7 +19495,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17270,7 +19507,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17283,7 +19520,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -17321,7 +19558,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17333,7 +19570,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17346,7 +19583,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -17404,7 +19641,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17416,7 +19653,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17429,7 +19666,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -17464,7 +19701,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17476,7 +19713,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17489,7 +19726,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -17528,7 +19765,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17540,7 +19777,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17553,7 +19790,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *Custodian) GetName() string {
@@ -17609,7 +19846,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17621,7 +19858,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17634,7 +19871,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *RosterNode) GetId() string {
@@ -17668,7 +19905,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17680,7 +19917,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17693,7 +19930,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -17729,7 +19966,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17741,7 +19978,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17754,7 +19991,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -17849,7 +20086,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17861,7 +20098,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17874,7 +20111,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -17939,7 +20176,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17951,7 +20188,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17964,7 +20201,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -18014,7 +20251,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18026,7 +20263,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18039,7 +20276,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -18080,7 +20317,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18092,7 +20329,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18105,7 +20342,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -18141,7 +20378,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18153,7 +20390,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18166,7 +20403,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -18235,7 +20472,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18247,7 +20484,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18260,7 +20497,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -18287,7 +20524,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18299,7 +20536,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18312,7 +20549,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -18341,7 +20578,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18353,7 +20590,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18366,7 +20603,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -18409,7 +20646,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18421,7 +20658,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18434,7 +20671,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -18471,7 +20708,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18483,7 +20720,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18496,7 +20733,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -18548,7 +20785,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18560,7 +20797,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18573,7 +20810,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -18630,7 +20867,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18642,7 +20879,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18655,7 +20892,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -18698,7 +20935,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18710,7 +20947,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18723,7 +20960,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -18766,7 +21003,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18778,7 +21015,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18791,7 +21028,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -18832,7 +21069,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18844,7 +21081,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18857,7 +21094,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -18886,7 +21123,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18898,7 +21135,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18911,7 +21148,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -18953,7 +21190,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18965,7 +21202,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18978,7 +21215,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -19016,7 +21253,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19028,7 +21265,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19041,7 +21278,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -19097,7 +21334,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19109,7 +21346,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19122,7 +21359,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -19158,7 +21395,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19170,7 +21407,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19183,7 +21420,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -19226,7 +21463,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19238,7 +21475,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19251,7 +21488,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -19295,7 +21532,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19307,7 +21544,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19320,7 +21557,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -19370,7 +21607,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19382,7 +21619,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19395,7 +21632,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -19439,7 +21676,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19451,7 +21688,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19464,7 +21701,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -19512,7 +21749,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19524,7 +21761,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19537,7 +21774,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -19563,7 +21800,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19575,7 +21812,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19588,7 +21825,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -19608,7 +21845,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19620,7 +21857,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19633,7 +21870,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -19660,7 +21897,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19672,7 +21909,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19685,7 +21922,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -19729,7 +21966,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19741,7 +21978,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19754,7 +21991,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *Ceremony) GetId() string {
@@ -19903,7 +22140,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19915,7 +22152,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19928,7 +22165,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -19978,7 +22215,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19990,7 +22227,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20003,7 +22240,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -20048,7 +22285,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20060,7 +22297,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20073,7 +22310,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -20128,7 +22365,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20140,7 +22377,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20153,7 +22390,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -20183,7 +22420,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20195,7 +22432,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20208,7 +22445,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -20254,7 +22491,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20266,7 +22503,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20279,7 +22516,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 type GetRostersReply struct {
@@ -20296,7 +22533,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20308,7 +22545,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20321,7 +22558,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -20368,7 +22605,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20380,7 +22617,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20393,7 +22630,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -20413,7 +22650,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20425,7 +22662,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20438,7 +22675,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -20470,7 +22707,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20482,7 +22719,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20495,7 +22732,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *NodeView) GetNode() string {
@@ -20550,7 +22787,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20562,7 +22799,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20575,7 +22812,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -20606,7 +22843,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20618,7 +22855,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20631,7 +22868,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -20870,7 +23107,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\x9c\b\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xb4\b\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -20908,7 +23145,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"convergent\x18= \x01(\bR\n" +
 	"convergent\x12\x1f\n" +
 	"\vno_rotation\x18> \x01(\bR\n" +
-	"noRotation\"\xba\n" +
+	"noRotation\x12\x16\n" +
+	"\x06wallet\x18F \x01(\tR\x06wallet\"\xba\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
@@ -22116,7 +24354,203 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x90\x03\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\x8b\x02\n" +
+	"\vWalletRules\x121\n" +
+	"\x06period\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12@\n" +
+	"\tapprovers\x18\x02 \x01(\v2\".conclave.vault.v1.WalletApproversR\tapprovers\x12\x16\n" +
+	"\x06rescue\x18\x03 \x01(\tR\x06rescue\x12\x1c\n" +
+	"\taddresses\x18\x04 \x01(\rR\taddresses\x125\n" +
+	"\x06chains\x18\x05 \x03(\v2\x1d.conclave.vault.v1.ChainRulesR\x06chains\x12\x1a\n" +
+	"\bmessages\x18\x06 \x03(\tR\bmessages\"=\n" +
+	"\x0fWalletApprovers\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\x8d\x03\n" +
+	"\n" +
+	"ChainRules\x12\x19\n" +
+	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x16\n" +
+	"\x06native\x18\x02 \x01(\tR\x06native\x12/\n" +
+	"\x04fees\x18\x03 \x01(\v2\x1b.conclave.vault.v1.FeeRulesR\x04fees\x126\n" +
+	"\x06tokens\x18\x04 \x03(\v2\x1e.conclave.vault.v1.WalletTokenR\x06tokens\x126\n" +
+	"\x06limits\x18\x05 \x03(\v2\x1e.conclave.vault.v1.WalletLimitR\x06limits\x121\n" +
+	"\x05calls\x18\x06 \x03(\v2\x1b.conclave.vault.v1.CallRuleR\x05calls\x12?\n" +
+	"\n" +
+	"typed_data\x18\a \x03(\v2 .conclave.vault.v1.TypedDataRuleR\ttypedData\x12\x14\n" +
+	"\x05safes\x18\b \x03(\tR\x05safes\x12!\n" +
+	"\fmax_calldata\x18\t \x01(\rR\vmaxCalldata\"v\n" +
+	"\bFeeRules\x12'\n" +
+	"\x0fper_transaction\x18\x01 \x01(\tR\x0eperTransaction\x12\x1d\n" +
+	"\n" +
+	"per_period\x18\x02 \x01(\tR\tperPeriod\x12\"\n" +
+	"\rdata_per_byte\x18\x03 \x01(\tR\vdataPerByte\"]\n" +
+	"\vWalletToken\x12\x16\n" +
+	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
+	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x1a\n" +
+	"\bdecimals\x18\x03 \x01(\rR\bdecimals\"\xc5\x01\n" +
+	"\vWalletLimit\x12\x14\n" +
+	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x0e\n" +
+	"\x02to\x18\x02 \x03(\tR\x02to\x12'\n" +
+	"\x0fper_transaction\x18\x03 \x01(\tR\x0eperTransaction\x12\x1d\n" +
+	"\n" +
+	"per_period\x18\x04 \x01(\tR\tperPeriod\x12%\n" +
+	"\x0eapproval_after\x18\x05 \x01(\tR\rapprovalAfter\x12!\n" +
+	"\fconfirmed_by\x18\x06 \x01(\tR\vconfirmedBy\"Z\n" +
+	"\bCallRule\x12\x1a\n" +
+	"\bcontract\x18\x01 \x01(\tR\bcontract\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1a\n" +
+	"\bapproval\x18\x03 \x01(\bR\bapproval\"[\n" +
+	"\rTypedDataRule\x12\x1a\n" +
+	"\bcontract\x18\x01 \x01(\tR\bcontract\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1a\n" +
+	"\bapproval\x18\x03 \x01(\bR\bapproval\"\xeb\x02\n" +
+	"\x06Wallet\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05chain\x18\x02 \x01(\tR\x05chain\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x0e\n" +
+	"\x02hd\x18\x05 \x01(\bR\x02hd\x12\x18\n" +
+	"\anetwork\x18\x06 \x01(\tR\anetwork\x12\x16\n" +
+	"\x06script\x18\a \x01(\tR\x06script\x12\x12\n" +
+	"\x04held\x18\b \x01(\bR\x04held\x12\x1b\n" +
+	"\tbacked_up\x18\t \x01(\bR\bbackedUp\x124\n" +
+	"\x05rules\x18\n" +
+	" \x01(\v2\x1e.conclave.vault.v1.WalletRulesR\x05rules\x123\n" +
+	"\x06limits\x18\v \x03(\v2\x1b.conclave.vault.v1.LimitUseR\x06limits\x12)\n" +
+	"\x10pending_requests\x18\f \x03(\tR\x0fpendingRequests\"\xc9\x01\n" +
+	"\bLimitUse\x12\x19\n" +
+	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x14\n" +
+	"\x05asset\x18\x02 \x01(\tR\x05asset\x12\x0e\n" +
+	"\x02to\x18\x03 \x03(\tR\x02to\x12\x14\n" +
+	"\x05spent\x18\x04 \x01(\tR\x05spent\x12\x1d\n" +
+	"\n" +
+	"per_period\x18\x05 \x01(\tR\tperPeriod\x12\x1c\n" +
+	"\tremaining\x18\x06 \x01(\tR\tremaining\x12)\n" +
+	"\x10without_approval\x18\a \x01(\tR\x0fwithoutApproval\"\x8d\x03\n" +
+	"\x13CreateWalletRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05chain\x18\x03 \x01(\tR\x05chain\x124\n" +
+	"\x05rules\x18\x04 \x01(\v2\x1e.conclave.vault.v1.WalletRulesR\x05rules\x12\x0e\n" +
+	"\x02hd\x18\x05 \x01(\bR\x02hd\x12\x18\n" +
+	"\anetwork\x18\x06 \x01(\tR\anetwork\x12\x16\n" +
+	"\x06script\x18\a \x01(\tR\x06script\x12\x14\n" +
+	"\x05class\x18\b \x01(\tR\x05class\x120\n" +
+	"\x06labels\x18\t \x03(\v2\x18.conclave.vault.v1.LabelR\x06labels\x12 \n" +
+	"\vdescription\x18\n" +
+	" \x01(\tR\vdescription\x12\x1d\n" +
+	"\n" +
+	"import_key\x18\v \x01(\tR\timportKey\x12\x18\n" +
+	"\awrapped\x18\f \x01(\fR\awrapped\x12\x12\n" +
+	"\x04xpub\x18\r \x01(\tR\x04xpub\"r\n" +
+	"\vWalletReply\x121\n" +
+	"\x06wallet\x18\x01 \x01(\v2\x19.conclave.vault.v1.WalletR\x06wallet\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"&\n" +
+	"\x10GetWalletRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"l\n" +
+	"\x12ListWalletsRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x1a\n" +
+	"\bsignable\x18\x03 \x01(\bR\bsignable\"\x81\x01\n" +
+	"\x10ListWalletsReply\x12/\n" +
+	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.WalletR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"A\n" +
+	"\x17GetWalletAddressRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\"\xcd\x01\n" +
+	"\x12WalletAddressReply\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
+	"\x04xpub\x18\x03 \x01(\tR\x04xpub\x12 \n" +
+	"\vdescriptors\x18\x04 \x03(\tR\vdescriptors\x12!\n" +
+	"\felectrum_key\x18\x05 \x01(\tR\velectrumKey\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"\x98\x01\n" +
+	"\x15SetWalletRulesRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
+	"\x05rules\x18\x03 \x01(\v2\x1e.conclave.vault.v1.WalletRulesR\x05rules\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"a\n" +
+	"\x14ReleaseWalletRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa1\x02\n" +
+	"\x16SignTransactionRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x1d\n" +
+	"\n" +
+	"typed_data\x18\x03 \x01(\tR\ttypedData\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\fR\amessage\x12\x12\n" +
+	"\x04psbt\x18\x05 \x01(\fR\x04psbt\x12\x12\n" +
+	"\x04from\x18\x06 \x01(\tR\x04from\x12\x12\n" +
+	"\x04path\x18\a \x01(\tR\x04path\x12\x17\n" +
+	"\ato_path\x18\b \x01(\tR\x06toPath\x12C\n" +
+	"\fconfirmation\x18\t \x01(\v2\x1f.conclave.vault.v1.ConfirmationR\fconfirmation\"n\n" +
+	"\fConfirmation\x12#\n" +
+	"\rwithdrawal_id\x18\x01 \x01(\tR\fwithdrawalId\x12\x1b\n" +
+	"\tissued_at\x18\x02 \x01(\x03R\bissuedAt\x12\x1c\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\"\x90\x01\n" +
+	"\x14SignTransactionReply\x12 \n" +
+	"\vtransaction\x18\x01 \x01(\fR\vtransaction\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\x12\x12\n" +
+	"\x04psbt\x18\x04 \x01(\fR\x04psbt\x12\x14\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\"\xdf\x01\n" +
+	"\x15CheckTransactionReply\x12\x1a\n" +
+	"\bdecision\x18\x01 \x01(\tR\bdecision\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
+	"\btransfer\x18\x03 \x03(\tR\btransfer\x123\n" +
+	"\x06limits\x18\x04 \x03(\v2\x1b.conclave.vault.v1.LimitUseR\x06limits\x12+\n" +
+	"\x11confirmation_text\x18\x05 \x01(\tR\x10confirmationText\x12\x14\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"f\n" +
+	"\x14WalletHistoryRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\x85\x02\n" +
+	"\x12WalletHistoryReply\x12:\n" +
+	"\x05items\x18\x01 \x03(\v2$.conclave.vault.v1.SignedTransactionR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12<\n" +
+	"\n" +
+	"allowances\x18\x03 \x03(\v2\x1c.conclave.vault.v1.AllowanceR\n" +
+	"allowances\x127\n" +
+	"\barchived\x18\x04 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\barchived\x12\x14\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\"\xbc\x03\n" +
+	"\x11SignedTransaction\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x19\n" +
+	"\bchain_id\x18\x04 \x01(\x04R\achainId\x12\x0e\n" +
+	"\x02id\x18\x05 \x01(\tR\x02id\x12\x12\n" +
+	"\x04from\x18\x06 \x01(\tR\x04from\x12\x14\n" +
+	"\x05nonce\x18\a \x01(\tR\x05nonce\x12<\n" +
+	"\bpayments\x18\b \x03(\v2 .conclave.vault.v1.WalletPaymentR\bpayments\x12\x17\n" +
+	"\amax_fee\x18\t \x01(\tR\x06maxFee\x12\x1a\n" +
+	"\bcontract\x18\n" +
+	" \x01(\tR\bcontract\x12\x16\n" +
+	"\x06method\x18\v \x01(\tR\x06method\x12#\n" +
+	"\rwithdrawal_id\x18\f \x01(\tR\fwithdrawalId\x12\x1a\n" +
+	"\breplaces\x18\r \x01(\tR\breplaces\x12\x1a\n" +
+	"\bapproved\x18\x0e \x01(\bR\bapproved\x12\x16\n" +
+	"\x06rescue\x18\x0f \x01(\bR\x06rescue\"k\n" +
+	"\rWalletPayment\x12\x14\n" +
+	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x16\n" +
+	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x1c\n" +
+	"\tallowance\x18\x04 \x01(\bR\tallowance\"\xe0\x01\n" +
+	"\tAllowance\x12\x19\n" +
+	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
+	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1a\n" +
+	"\bcontract\x18\x04 \x01(\tR\bcontract\x12\x18\n" +
+	"\aspender\x18\x05 \x01(\tR\aspender\x12\x16\n" +
+	"\x06amount\x18\x06 \x01(\tR\x06amount\x12\x0e\n" +
+	"\x02id\x18\a \x01(\tR\x02id\x12.\n" +
+	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x90\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -22714,7 +25148,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"ListIssued\x12$.conclave.vault.v1.ListIssuedRequest\x1a\".conclave.vault.v1.ListIssuedReply\".\x82\xd3\xe4\x93\x02(\x12&/api/v1/issuers/{name=**}:certificates\x12\x83\x01\n" +
 	"\fRevokeIssued\x12&.conclave.vault.v1.RevokeIssuedRequest\x1a\x1e.conclave.vault.v1.IssuedReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/issuers/{name=**}:revoke\x12\x89\x01\n" +
-	"\fGetPublished\x12&.conclave.vault.v1.GetPublishedRequest\x1a$.conclave.vault.v1.GetPublishedReply\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/issuers/{name=**}:published2\x97\a\n" +
+	"\fGetPublished\x12&.conclave.vault.v1.GetPublishedRequest\x1a$.conclave.vault.v1.GetPublishedReply\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/issuers/{name=**}:published2\xc4\t\n" +
+	"\aWallets\x12r\n" +
+	"\fCreateWallet\x12&.conclave.vault.v1.CreateWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\"\x1a\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/api/v1/wallets\x12s\n" +
+	"\tGetWallet\x12#.conclave.vault.v1.GetWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/wallets/{name=**}\x12r\n" +
+	"\vListWallets\x12%.conclave.vault.v1.ListWalletsRequest\x1a#.conclave.vault.v1.ListWalletsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/wallets\x12\x90\x01\n" +
+	"\x10GetWalletAddress\x12*.conclave.vault.v1.GetWalletAddressRequest\x1a%.conclave.vault.v1.WalletAddressReply\")\x82\xd3\xe4\x93\x02#\x12!/api/v1/wallets/{name=**}:address\x12\x89\x01\n" +
+	"\x0eSetWalletRules\x12(.conclave.vault.v1.SetWalletRulesRequest\x1a\x1e.conclave.vault.v1.WalletReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/wallets/{name=**}:setRules\x12\x86\x01\n" +
+	"\rReleaseWallet\x12'.conclave.vault.v1.ReleaseWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\",\x82\xd3\xe4\x93\x02&:\x01*\"!/api/v1/wallets/{name=**}:release\x12\x90\x01\n" +
+	"\x0fSignTransaction\x12).conclave.vault.v1.SignTransactionRequest\x1a'.conclave.vault.v1.SignTransactionReply\")\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/api/v1/wallets/{name=**}:sign\x12\x93\x01\n" +
+	"\x10CheckTransaction\x12).conclave.vault.v1.SignTransactionRequest\x1a(.conclave.vault.v1.CheckTransactionReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/wallets/{name=**}:check\x12\x8a\x01\n" +
+	"\rWalletHistory\x12'.conclave.vault.v1.WalletHistoryRequest\x1a%.conclave.vault.v1.WalletHistoryReply\")\x82\xd3\xe4\x93\x02#\x12!/api/v1/wallets/{name=**}:history2\x97\a\n" +
 	"\x03Log\x12h\n" +
 	"\n" +
 	"ListEvents\x12$.conclave.vault.v1.ListEventsRequest\x1a\x1c.conclave.vault.v1.EventList\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/events\x12v\n" +
@@ -22764,7 +25208,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 274)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 302)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                    // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                   // 1: conclave.vault.v1.NodeAction
@@ -22967,157 +25411,185 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*ProveEventsRequest)(nil),        // 198: conclave.vault.v1.ProveEventsRequest
 	(*ProveEventsReply)(nil),          // 199: conclave.vault.v1.ProveEventsReply
 	(*ProvenRecord)(nil),              // 200: conclave.vault.v1.ProvenRecord
-	(*Issuer)(nil),                    // 201: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),         // 202: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                  // 203: conclave.vault.v1.Template
-	(*Issued)(nil),                    // 204: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),          // 205: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),               // 206: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),        // 207: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),          // 208: conclave.vault.v1.ListIssuersReply
-	(*SetIssuerRequest)(nil),          // 209: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),        // 210: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),     // 211: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil), // 212: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),   // 213: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),     // 214: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),          // 215: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),           // 216: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),           // 217: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),             // 218: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),               // 219: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),          // 220: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),         // 221: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),           // 222: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),       // 223: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),       // 224: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),         // 225: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                 // 226: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                // 227: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),           // 228: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                    // 229: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),        // 230: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),            // 231: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),       // 232: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),         // 233: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                  // 234: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),         // 235: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),           // 236: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),              // 237: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),            // 238: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),       // 239: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),      // 240: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),      // 241: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),   // 242: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),        // 243: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),           // 244: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),        // 245: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),          // 246: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),               // 247: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),      // 248: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),        // 249: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),         // 250: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),   // 251: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),    // 252: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),               // 253: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),        // 254: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),     // 255: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),       // 256: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),             // 257: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                  // 258: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),              // 259: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),         // 260: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                      // 261: conclave.vault.v1.Deal
-	(*SealedShare)(nil),               // 262: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),              // 263: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),         // 264: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),           // 265: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),           // 266: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),             // 267: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                  // 268: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                // 269: conclave.vault.v1.ViewMember
-	(*Master)(nil),                    // 270: conclave.vault.v1.Master
-	nil,                               // 271: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                               // 272: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                               // 273: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                               // 274: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                               // 275: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),     // 276: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 277: google.protobuf.Duration
+	(*WalletRules)(nil),               // 201: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),           // 202: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                // 203: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                  // 204: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),               // 205: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),               // 206: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                  // 207: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),             // 208: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                    // 209: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                  // 210: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),       // 211: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),               // 212: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),          // 213: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),        // 214: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),          // 215: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),   // 216: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),        // 217: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),     // 218: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),      // 219: conclave.vault.v1.ReleaseWalletRequest
+	(*SignTransactionRequest)(nil),    // 220: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),              // 221: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),      // 222: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),     // 223: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),      // 224: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),        // 225: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),         // 226: conclave.vault.v1.SignedTransaction
+	(*WalletPayment)(nil),             // 227: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                 // 228: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                    // 229: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),         // 230: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                  // 231: conclave.vault.v1.Template
+	(*Issued)(nil),                    // 232: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),          // 233: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),               // 234: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),        // 235: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),          // 236: conclave.vault.v1.ListIssuersReply
+	(*SetIssuerRequest)(nil),          // 237: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),        // 238: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),     // 239: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil), // 240: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),   // 241: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),     // 242: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),          // 243: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),           // 244: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),           // 245: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),             // 246: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),               // 247: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),          // 248: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),         // 249: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),           // 250: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),       // 251: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),       // 252: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),         // 253: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                 // 254: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                // 255: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),           // 256: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                    // 257: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),        // 258: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),            // 259: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),       // 260: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),         // 261: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                  // 262: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),         // 263: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),           // 264: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),              // 265: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),            // 266: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),       // 267: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),      // 268: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),      // 269: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),   // 270: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),        // 271: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),           // 272: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),        // 273: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),          // 274: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),               // 275: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),      // 276: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),        // 277: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),         // 278: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),   // 279: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),    // 280: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),               // 281: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),        // 282: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),     // 283: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),       // 284: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),             // 285: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                  // 286: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),              // 287: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),         // 288: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                      // 289: conclave.vault.v1.Deal
+	(*SealedShare)(nil),               // 290: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),              // 291: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),         // 292: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),           // 293: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),           // 294: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),             // 295: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                  // 296: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                // 297: conclave.vault.v1.ViewMember
+	(*Master)(nil),                    // 298: conclave.vault.v1.Master
+	nil,                               // 299: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                               // 300: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                               // 301: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                               // 302: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                               // 303: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),     // 304: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 305: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	276, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	304, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	304, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	22,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	277, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	276, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	305, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	304, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	277, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	305, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	27,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	276, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	277, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	277, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	304, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	305, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	305, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	14,  // 12: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	14,  // 13: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	14,  // 14: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 15: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	22,  // 16: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	22,  // 17: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	276, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	277, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	304, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	304, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	305, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 21: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	276, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	277, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	304, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	305, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	39,  // 24: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	27,  // 25: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
 	27,  // 26: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	26,  // 27: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 28: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	276, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	304, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	28,  // 30: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	50,  // 31: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	22,  // 32: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	30,  // 33: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	276, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	277, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	276, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	276, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	276, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	276, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	276, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	276, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	276, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	276, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	276, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	304, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	305, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	304, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	304, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	304, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	304, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	304, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	304, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	304, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	304, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	304, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	304, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	35,  // 46: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	276, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	276, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	276, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	276, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	277, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	304, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	304, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	304, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	304, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	305, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	29,  // 52: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	31,  // 53: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	276, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	276, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	304, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	304, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	29,  // 56: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	276, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	276, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	304, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	304, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	36,  // 59: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	276, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	277, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	277, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	277, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	304, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	305, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	305, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	305, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	38,  // 64: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	277, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	305, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	39,  // 66: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	277, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	276, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	277, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	277, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	277, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	305, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	304, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	305, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	305, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	305, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	37,  // 72: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	37,  // 73: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	37,  // 74: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -23126,119 +25598,119 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	49,  // 77: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	49,  // 78: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	51,  // 79: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	276, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	271, // 81: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	304, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	299, // 81: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	61,  // 82: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	272, // 83: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	300, // 83: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	61,  // 84: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	273, // 85: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	301, // 85: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	61,  // 86: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	274, // 87: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	302, // 87: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	61,  // 88: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	79,  // 89: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	276, // 90: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	276, // 91: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	234, // 92: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	238, // 93: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	304, // 90: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	304, // 91: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	262, // 92: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	266, // 93: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	51,  // 94: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	78,  // 95: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	276, // 96: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	304, // 96: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	80,  // 97: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	277, // 98: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	276, // 99: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	276, // 100: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	277, // 101: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	276, // 102: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	276, // 103: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	305, // 98: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	304, // 99: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	304, // 100: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	305, // 101: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	304, // 102: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	304, // 103: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	87,  // 104: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	276, // 105: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	304, // 105: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	89,  // 106: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	88,  // 107: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	277, // 108: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	276, // 109: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	277, // 110: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	305, // 108: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	304, // 109: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	305, // 110: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	107, // 111: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	276, // 112: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	304, // 112: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	107, // 113: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	277, // 114: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	277, // 115: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	305, // 114: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	305, // 115: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	106, // 116: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	106, // 117: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	276, // 118: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	276, // 119: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	276, // 120: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	277, // 121: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	276, // 122: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	276, // 123: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	276, // 124: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	277, // 125: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	304, // 118: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	304, // 119: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 120: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	305, // 121: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	304, // 122: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	304, // 123: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	304, // 124: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	305, // 125: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	109, // 126: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	163, // 127: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	276, // 128: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	304, // 128: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	108, // 129: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	108, // 130: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 131: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 132: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	277, // 133: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	276, // 134: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	276, // 135: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	276, // 136: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	305, // 133: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	304, // 134: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	304, // 135: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	304, // 136: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	120, // 137: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	120, // 138: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	276, // 139: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	304, // 139: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	120, // 140: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	124, // 141: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	277, // 142: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	305, // 142: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	131, // 143: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	276, // 144: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	275, // 145: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	304, // 144: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	303, // 145: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	136, // 146: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	276, // 147: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	304, // 147: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	121, // 148: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	45,  // 149: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	21,  // 150: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	145, // 151: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	39,  // 152: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	189, // 153: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	276, // 154: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	304, // 154: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	141, // 155: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	145, // 156: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	189, // 157: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	136, // 158: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	144, // 159: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	276, // 160: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	304, // 160: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	39,  // 161: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	149, // 162: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	154, // 163: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	154, // 164: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	276, // 165: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 165: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	155, // 166: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	156, // 167: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	276, // 168: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	276, // 169: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	304, // 168: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	304, // 169: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	162, // 170: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	276, // 171: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	304, // 171: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 172: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	276, // 173: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 173: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	106, // 174: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	168, // 175: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	276, // 176: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	276, // 177: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	304, // 176: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	304, // 177: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	106, // 178: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	276, // 179: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	304, // 179: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	183, // 180: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	180, // 181: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	276, // 182: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	276, // 183: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	304, // 182: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	304, // 183: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	183, // 184: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	180, // 185: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	276, // 186: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	304, // 186: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	186, // 187: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	276, // 188: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	276, // 189: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	304, // 188: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	304, // 189: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	190, // 190: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	189, // 191: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	276, // 192: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	304, // 192: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
 	193, // 193: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	180, // 194: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	180, // 195: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -23246,329 +25718,370 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	200, // 197: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	195, // 198: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	200, // 199: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	202, // 200: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	203, // 201: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	276, // 202: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	276, // 203: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 204: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	277, // 205: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	277, // 206: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	276, // 207: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	276, // 208: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	276, // 209: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	201, // 210: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	201, // 211: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	203, // 212: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 213: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 214: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	277, // 215: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	277, // 216: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	277, // 217: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	277, // 218: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	276, // 219: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	204, // 220: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	277, // 221: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	204, // 222: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	226, // 223: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	227, // 224: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	228, // 225: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	277, // 226: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	226, // 227: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	277, // 228: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	234, // 229: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	276, // 230: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	276, // 231: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	226, // 232: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	277, // 233: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	244, // 234: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	247, // 235: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	258, // 236: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	229, // 237: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	277, // 238: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	107, // 239: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	228, // 240: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	258, // 241: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	258, // 242: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	276, // 243: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	276, // 244: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	276, // 245: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	229, // 246: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	259, // 247: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	260, // 248: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	261, // 249: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	263, // 250: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	253, // 251: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	276, // 252: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	262, // 253: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	276, // 254: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	229, // 255: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	270, // 256: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	227, // 257: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	268, // 258: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	269, // 259: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	227, // 260: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	234, // 261: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	238, // 262: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	276, // 263: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 264: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 265: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	10,  // 266: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 267: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 268: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	23,  // 269: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	23,  // 270: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	52,  // 271: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	32,  // 272: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	33,  // 273: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	20,  // 274: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	21,  // 275: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 276: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 277: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 278: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	15,  // 279: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	17,  // 280: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	19,  // 281: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	40,  // 282: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	41,  // 283: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	43,  // 284: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	45,  // 285: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	46,  // 286: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	47,  // 287: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	54,  // 288: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	56,  // 289: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	58,  // 290: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	60,  // 291: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	62,  // 292: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	64,  // 293: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	68,  // 294: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	66,  // 295: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	70,  // 296: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	72,  // 297: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	74,  // 298: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	76,  // 299: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	85,  // 300: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	90,  // 301: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	92,  // 302: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	97,  // 303: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	98,  // 304: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	100, // 305: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	101, // 306: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	102, // 307: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	104, // 308: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	110, // 309: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	111, // 310: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	112, // 311: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	113, // 312: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	94,  // 313: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	95,  // 314: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	119, // 315: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	115, // 316: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	81,  // 317: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	117, // 318: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	83,  // 319: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	121, // 320: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	122, // 321: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	122, // 322: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	126, // 323: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	127, // 324: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	128, // 325: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	129, // 326: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	132, // 327: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	134, // 328: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	137, // 329: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	139, // 330: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	142, // 331: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	146, // 332: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	147, // 333: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	150, // 334: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	152, // 335: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	157, // 336: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	158, // 337: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	159, // 338: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	159, // 339: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	160, // 340: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	164, // 341: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	170, // 342: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	171, // 343: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	166, // 344: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	173, // 345: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	169, // 346: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	175, // 347: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	177, // 348: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	205, // 349: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	207, // 350: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	209, // 351: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	210, // 352: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	211, // 353: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	212, // 354: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	214, // 355: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	215, // 356: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	216, // 357: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	217, // 358: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	220, // 359: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	221, // 360: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	223, // 361: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	224, // 362: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	181, // 363: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	184, // 364: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	191, // 365: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	194, // 366: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	196, // 367: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	198, // 368: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	178, // 369: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	187, // 370: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	239, // 371: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	240, // 372: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	241, // 373: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	242, // 374: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	243, // 375: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	245, // 376: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	248, // 377: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	249, // 378: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	250, // 379: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	251, // 380: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	252, // 381: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	230, // 382: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	231, // 383: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	232, // 384: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	237, // 385: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	254, // 386: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	255, // 387: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	235, // 388: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	264, // 389: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	266, // 390: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	25,  // 391: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 392: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 393: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	182, // 394: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	25,  // 395: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 396: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	24,  // 397: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	53,  // 398: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	25,  // 399: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	34,  // 400: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	25,  // 401: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 402: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 403: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	25,  // 404: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 405: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	16,  // 406: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	18,  // 407: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	34,  // 408: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	42,  // 409: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	42,  // 410: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	44,  // 411: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	42,  // 412: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	34,  // 413: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	48,  // 414: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	55,  // 415: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	57,  // 416: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	59,  // 417: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	57,  // 418: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	63,  // 419: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	65,  // 420: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	69,  // 421: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	67,  // 422: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	71,  // 423: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	73,  // 424: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	75,  // 425: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	77,  // 426: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	86,  // 427: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	91,  // 428: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	93,  // 429: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	34,  // 430: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	99,  // 431: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	103, // 432: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	103, // 433: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	103, // 434: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	105, // 435: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	34,  // 436: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 437: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 438: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	114, // 439: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	96,  // 440: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	96,  // 441: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	34,  // 442: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	116, // 443: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	82,  // 444: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	118, // 445: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	84,  // 446: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	123, // 447: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	123, // 448: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	125, // 449: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	34,  // 450: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 451: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 452: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	130, // 453: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	133, // 454: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	135, // 455: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	138, // 456: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	140, // 457: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	143, // 458: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	34,  // 459: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	148, // 460: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	151, // 461: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	153, // 462: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	153, // 463: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	153, // 464: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	34,  // 465: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	34,  // 466: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	161, // 467: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	165, // 468: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	172, // 469: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	172, // 470: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	167, // 471: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	174, // 472: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	34,  // 473: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	176, // 474: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	34,  // 475: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	206, // 476: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	208, // 477: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	206, // 478: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	206, // 479: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	206, // 480: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	213, // 481: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	219, // 482: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	219, // 483: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	219, // 484: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	218, // 485: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	219, // 486: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	222, // 487: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	219, // 488: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	225, // 489: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	182, // 490: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	185, // 491: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	192, // 492: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	195, // 493: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	197, // 494: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	199, // 495: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	179, // 496: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	188, // 497: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	257, // 498: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 499: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 500: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 501: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 502: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	246, // 503: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	257, // 504: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 505: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 506: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 507: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 508: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 509: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 510: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	233, // 511: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	265, // 512: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	257, // 513: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	256, // 514: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	236, // 515: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	265, // 516: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	267, // 517: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	391, // [391:518] is the sub-list for method output_type
-	264, // [264:391] is the sub-list for method input_type
-	264, // [264:264] is the sub-list for extension type_name
-	264, // [264:264] is the sub-list for extension extendee
-	0,   // [0:264] is the sub-list for field type_name
+	305, // 200: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	202, // 201: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	203, // 202: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	204, // 203: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	205, // 204: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	206, // 205: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	207, // 206: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	208, // 207: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	201, // 208: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	210, // 209: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	201, // 210: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 211: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	209, // 212: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	209, // 213: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	201, // 214: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	221, // 215: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	210, // 216: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	226, // 217: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	228, // 218: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	180, // 219: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	304, // 220: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	227, // 221: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	304, // 222: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	230, // 223: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	231, // 224: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	304, // 225: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	304, // 226: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 227: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	305, // 228: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	305, // 229: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	304, // 230: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	304, // 231: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	304, // 232: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	229, // 233: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	229, // 234: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	231, // 235: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 236: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 237: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	305, // 238: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	305, // 239: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	305, // 240: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	305, // 241: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	304, // 242: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	232, // 243: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	305, // 244: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	232, // 245: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	254, // 246: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	255, // 247: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	256, // 248: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	305, // 249: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	254, // 250: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	305, // 251: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	262, // 252: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	304, // 253: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	304, // 254: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	254, // 255: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	305, // 256: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	272, // 257: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	275, // 258: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	286, // 259: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	257, // 260: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	305, // 261: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	107, // 262: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	256, // 263: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	286, // 264: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	286, // 265: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	304, // 266: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	304, // 267: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 268: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	257, // 269: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	287, // 270: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	288, // 271: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	289, // 272: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	291, // 273: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	281, // 274: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	304, // 275: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	290, // 276: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	304, // 277: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	257, // 278: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	298, // 279: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	255, // 280: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	296, // 281: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	297, // 282: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	255, // 283: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	262, // 284: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	266, // 285: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	304, // 286: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 287: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 288: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	10,  // 289: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 290: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 291: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	23,  // 292: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	23,  // 293: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	52,  // 294: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	32,  // 295: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	33,  // 296: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	20,  // 297: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	21,  // 298: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 299: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 300: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 301: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	15,  // 302: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	17,  // 303: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	19,  // 304: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	40,  // 305: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	41,  // 306: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	43,  // 307: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	45,  // 308: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	46,  // 309: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	47,  // 310: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	54,  // 311: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	56,  // 312: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	58,  // 313: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	60,  // 314: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	62,  // 315: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	64,  // 316: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	68,  // 317: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	66,  // 318: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	70,  // 319: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	72,  // 320: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	74,  // 321: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	76,  // 322: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	85,  // 323: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	90,  // 324: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	92,  // 325: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	97,  // 326: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	98,  // 327: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	100, // 328: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	101, // 329: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	102, // 330: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	104, // 331: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	110, // 332: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	111, // 333: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	112, // 334: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	113, // 335: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	94,  // 336: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	95,  // 337: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	119, // 338: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	115, // 339: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	81,  // 340: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	117, // 341: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	83,  // 342: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	121, // 343: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	122, // 344: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	122, // 345: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	126, // 346: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	127, // 347: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	128, // 348: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	129, // 349: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	132, // 350: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	134, // 351: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	137, // 352: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	139, // 353: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	142, // 354: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	146, // 355: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	147, // 356: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	150, // 357: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	152, // 358: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	157, // 359: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	158, // 360: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	159, // 361: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	159, // 362: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	160, // 363: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	164, // 364: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	170, // 365: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	171, // 366: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	166, // 367: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	173, // 368: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	169, // 369: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	175, // 370: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	177, // 371: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	233, // 372: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	235, // 373: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	237, // 374: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	238, // 375: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	239, // 376: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	240, // 377: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	242, // 378: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	243, // 379: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	244, // 380: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	245, // 381: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	248, // 382: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	249, // 383: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	251, // 384: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	252, // 385: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	211, // 386: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	213, // 387: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	214, // 388: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	216, // 389: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	218, // 390: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	219, // 391: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	220, // 392: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	220, // 393: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	224, // 394: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	181, // 395: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	184, // 396: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	191, // 397: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	194, // 398: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	196, // 399: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	198, // 400: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	178, // 401: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	187, // 402: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	267, // 403: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	268, // 404: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	269, // 405: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	270, // 406: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	271, // 407: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	273, // 408: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	276, // 409: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	277, // 410: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	278, // 411: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	279, // 412: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	280, // 413: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	258, // 414: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	259, // 415: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	260, // 416: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	265, // 417: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	282, // 418: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	283, // 419: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	263, // 420: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	292, // 421: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	294, // 422: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	25,  // 423: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 424: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 425: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	182, // 426: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	25,  // 427: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 428: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	24,  // 429: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	53,  // 430: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	25,  // 431: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	34,  // 432: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	25,  // 433: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 434: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 435: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	25,  // 436: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 437: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	16,  // 438: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	18,  // 439: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	34,  // 440: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	42,  // 441: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	42,  // 442: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	44,  // 443: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	42,  // 444: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	34,  // 445: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	48,  // 446: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	55,  // 447: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	57,  // 448: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	59,  // 449: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	57,  // 450: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	63,  // 451: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	65,  // 452: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	69,  // 453: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	67,  // 454: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	71,  // 455: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	73,  // 456: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	75,  // 457: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	77,  // 458: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	86,  // 459: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	91,  // 460: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	93,  // 461: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	34,  // 462: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	99,  // 463: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	103, // 464: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	103, // 465: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	103, // 466: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	105, // 467: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	34,  // 468: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 469: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 470: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	114, // 471: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	96,  // 472: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	96,  // 473: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	34,  // 474: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	116, // 475: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	82,  // 476: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	118, // 477: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	84,  // 478: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	123, // 479: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	123, // 480: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	125, // 481: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	34,  // 482: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 483: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 484: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	130, // 485: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	133, // 486: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	135, // 487: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	138, // 488: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	140, // 489: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	143, // 490: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	34,  // 491: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	148, // 492: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	151, // 493: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	153, // 494: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	153, // 495: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	153, // 496: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	34,  // 497: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	34,  // 498: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	161, // 499: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	165, // 500: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	172, // 501: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	172, // 502: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	167, // 503: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	174, // 504: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	34,  // 505: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	176, // 506: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	34,  // 507: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	234, // 508: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	236, // 509: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	234, // 510: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	234, // 511: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	234, // 512: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	241, // 513: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	247, // 514: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	247, // 515: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	247, // 516: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	246, // 517: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	247, // 518: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	250, // 519: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	247, // 520: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	253, // 521: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	212, // 522: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	212, // 523: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	215, // 524: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	217, // 525: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	212, // 526: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	212, // 527: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	222, // 528: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	223, // 529: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	225, // 530: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	182, // 531: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	185, // 532: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	192, // 533: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	195, // 534: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	197, // 535: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	199, // 536: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	179, // 537: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	188, // 538: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	285, // 539: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 540: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 541: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 542: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 543: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	274, // 544: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	285, // 545: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 546: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 547: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 548: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 549: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 550: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	285, // 551: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	261, // 552: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	293, // 553: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	285, // 554: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	284, // 555: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	264, // 556: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	293, // 557: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	295, // 558: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	423, // [423:559] is the sub-list for method output_type
+	287, // [287:423] is the sub-list for method input_type
+	287, // [287:287] is the sub-list for extension type_name
+	287, // [287:287] is the sub-list for extension extendee
+	0,   // [0:287] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -23586,17 +26099,17 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[200].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[207].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[228].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[235].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   274,
+			NumMessages:   302,
 			NumExtensions: 0,
-			NumServices:   10,
+			NumServices:   11,
 		},
 		GoTypes:           file_transport_vaultpb_vault_proto_goTypes,
 		DependencyIndexes: file_transport_vaultpb_vault_proto_depIdxs,

@@ -4608,6 +4608,440 @@ var Issuers_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Wallets_CreateWallet_FullMethodName     = "/conclave.vault.v1.Wallets/CreateWallet"
+	Wallets_GetWallet_FullMethodName        = "/conclave.vault.v1.Wallets/GetWallet"
+	Wallets_ListWallets_FullMethodName      = "/conclave.vault.v1.Wallets/ListWallets"
+	Wallets_GetWalletAddress_FullMethodName = "/conclave.vault.v1.Wallets/GetWalletAddress"
+	Wallets_SetWalletRules_FullMethodName   = "/conclave.vault.v1.Wallets/SetWalletRules"
+	Wallets_ReleaseWallet_FullMethodName    = "/conclave.vault.v1.Wallets/ReleaseWallet"
+	Wallets_SignTransaction_FullMethodName  = "/conclave.vault.v1.Wallets/SignTransaction"
+	Wallets_CheckTransaction_FullMethodName = "/conclave.vault.v1.Wallets/CheckTransaction"
+	Wallets_WalletHistory_FullMethodName    = "/conclave.vault.v1.Wallets/WalletHistory"
+)
+
+// WalletsClient is the client API for Wallets service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Wallets signs Ethereum and Bitcoin transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
+type WalletsClient interface {
+	// CreateWallet generates a wallet, or imports one. It needs the permission key.create, or key.import.
+	CreateWallet(ctx context.Context, in *CreateWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// GetWallet returns a wallet with its rules, and what is left of its limits.
+	GetWallet(ctx context.Context, in *GetWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// ListWallets lists the wallets that the caller may see, sorted by name and without their rules.
+	ListWallets(ctx context.Context, in *ListWalletsRequest, opts ...grpc.CallOption) (*ListWalletsReply, error)
+	// GetWalletAddress returns one of a wallet's addresses, and what watch-only software needs to derive the others.
+	GetWalletAddress(ctx context.Context, in *GetWalletAddressRequest, opts ...grpc.CallOption) (*WalletAddressReply, error)
+	// SetWalletRules replaces a wallet's rules. Rules that are not provably tighter need the wallet's approvers. When the call returns, no
+	// node signs under the old rules.
+	SetWalletRules(ctx context.Context, in *SetWalletRulesRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+	ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
+	// is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
+	// it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.
+	SignTransaction(ctx context.Context, in *SignTransactionRequest, opts ...grpc.CallOption) (*SignTransactionReply, error)
+	// CheckTransaction explains what SignTransaction would decide. It signs nothing, spends nothing and opens no request.
+	CheckTransaction(ctx context.Context, in *SignTransactionRequest, opts ...grpc.CallOption) (*CheckTransactionReply, error)
+	// WalletHistory lists what a wallet has signed, oldest first. The first page also has its open allowances.
+	WalletHistory(ctx context.Context, in *WalletHistoryRequest, opts ...grpc.CallOption) (*WalletHistoryReply, error)
+}
+
+type walletsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewWalletsClient(cc grpc.ClientConnInterface) WalletsClient {
+	return &walletsClient{cc}
+}
+
+func (c *walletsClient) CreateWallet(ctx context.Context, in *CreateWalletRequest, opts ...grpc.CallOption) (*WalletReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletReply)
+	err := c.cc.Invoke(ctx, Wallets_CreateWallet_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) GetWallet(ctx context.Context, in *GetWalletRequest, opts ...grpc.CallOption) (*WalletReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletReply)
+	err := c.cc.Invoke(ctx, Wallets_GetWallet_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) ListWallets(ctx context.Context, in *ListWalletsRequest, opts ...grpc.CallOption) (*ListWalletsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListWalletsReply)
+	err := c.cc.Invoke(ctx, Wallets_ListWallets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) GetWalletAddress(ctx context.Context, in *GetWalletAddressRequest, opts ...grpc.CallOption) (*WalletAddressReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletAddressReply)
+	err := c.cc.Invoke(ctx, Wallets_GetWalletAddress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) SetWalletRules(ctx context.Context, in *SetWalletRulesRequest, opts ...grpc.CallOption) (*WalletReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletReply)
+	err := c.cc.Invoke(ctx, Wallets_SetWalletRules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletReply)
+	err := c.cc.Invoke(ctx, Wallets_ReleaseWallet_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) SignTransaction(ctx context.Context, in *SignTransactionRequest, opts ...grpc.CallOption) (*SignTransactionReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignTransactionReply)
+	err := c.cc.Invoke(ctx, Wallets_SignTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) CheckTransaction(ctx context.Context, in *SignTransactionRequest, opts ...grpc.CallOption) (*CheckTransactionReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckTransactionReply)
+	err := c.cc.Invoke(ctx, Wallets_CheckTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) WalletHistory(ctx context.Context, in *WalletHistoryRequest, opts ...grpc.CallOption) (*WalletHistoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletHistoryReply)
+	err := c.cc.Invoke(ctx, Wallets_WalletHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// WalletsServer is the server API for Wallets service.
+// All implementations must embed UnimplementedWalletsServer
+// for forward compatibility.
+//
+// Wallets signs Ethereum and Bitcoin transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
+type WalletsServer interface {
+	// CreateWallet generates a wallet, or imports one. It needs the permission key.create, or key.import.
+	CreateWallet(context.Context, *CreateWalletRequest) (*WalletReply, error)
+	// GetWallet returns a wallet with its rules, and what is left of its limits.
+	GetWallet(context.Context, *GetWalletRequest) (*WalletReply, error)
+	// ListWallets lists the wallets that the caller may see, sorted by name and without their rules.
+	ListWallets(context.Context, *ListWalletsRequest) (*ListWalletsReply, error)
+	// GetWalletAddress returns one of a wallet's addresses, and what watch-only software needs to derive the others.
+	GetWalletAddress(context.Context, *GetWalletAddressRequest) (*WalletAddressReply, error)
+	// SetWalletRules replaces a wallet's rules. Rules that are not provably tighter need the wallet's approvers. When the call returns, no
+	// node signs under the old rules.
+	SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error)
+	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+	ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error)
+	// SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
+	// is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
+	// it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.
+	SignTransaction(context.Context, *SignTransactionRequest) (*SignTransactionReply, error)
+	// CheckTransaction explains what SignTransaction would decide. It signs nothing, spends nothing and opens no request.
+	CheckTransaction(context.Context, *SignTransactionRequest) (*CheckTransactionReply, error)
+	// WalletHistory lists what a wallet has signed, oldest first. The first page also has its open allowances.
+	WalletHistory(context.Context, *WalletHistoryRequest) (*WalletHistoryReply, error)
+	mustEmbedUnimplementedWalletsServer()
+}
+
+// UnimplementedWalletsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedWalletsServer struct{}
+
+func (UnimplementedWalletsServer) CreateWallet(context.Context, *CreateWalletRequest) (*WalletReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateWallet not implemented")
+}
+func (UnimplementedWalletsServer) GetWallet(context.Context, *GetWalletRequest) (*WalletReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetWallet not implemented")
+}
+func (UnimplementedWalletsServer) ListWallets(context.Context, *ListWalletsRequest) (*ListWalletsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListWallets not implemented")
+}
+func (UnimplementedWalletsServer) GetWalletAddress(context.Context, *GetWalletAddressRequest) (*WalletAddressReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetWalletAddress not implemented")
+}
+func (UnimplementedWalletsServer) SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetWalletRules not implemented")
+}
+func (UnimplementedWalletsServer) ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseWallet not implemented")
+}
+func (UnimplementedWalletsServer) SignTransaction(context.Context, *SignTransactionRequest) (*SignTransactionReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignTransaction not implemented")
+}
+func (UnimplementedWalletsServer) CheckTransaction(context.Context, *SignTransactionRequest) (*CheckTransactionReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckTransaction not implemented")
+}
+func (UnimplementedWalletsServer) WalletHistory(context.Context, *WalletHistoryRequest) (*WalletHistoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method WalletHistory not implemented")
+}
+func (UnimplementedWalletsServer) mustEmbedUnimplementedWalletsServer() {}
+func (UnimplementedWalletsServer) testEmbeddedByValue()                 {}
+
+// UnsafeWalletsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to WalletsServer will
+// result in compilation errors.
+type UnsafeWalletsServer interface {
+	mustEmbedUnimplementedWalletsServer()
+}
+
+func RegisterWalletsServer(s grpc.ServiceRegistrar, srv WalletsServer) {
+	// If the following call panics, it indicates UnimplementedWalletsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Wallets_ServiceDesc, srv)
+}
+
+func _Wallets_CreateWallet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateWalletRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).CreateWallet(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_CreateWallet_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).CreateWallet(ctx, req.(*CreateWalletRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_GetWallet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetWalletRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).GetWallet(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_GetWallet_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).GetWallet(ctx, req.(*GetWalletRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_ListWallets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListWalletsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).ListWallets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_ListWallets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).ListWallets(ctx, req.(*ListWalletsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_GetWalletAddress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetWalletAddressRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).GetWalletAddress(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_GetWalletAddress_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).GetWalletAddress(ctx, req.(*GetWalletAddressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_SetWalletRules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetWalletRulesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).SetWalletRules(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_SetWalletRules_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).SetWalletRules(ctx, req.(*SetWalletRulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_ReleaseWallet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseWalletRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).ReleaseWallet(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_ReleaseWallet_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).ReleaseWallet(ctx, req.(*ReleaseWalletRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_SignTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).SignTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_SignTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).SignTransaction(ctx, req.(*SignTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_CheckTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).CheckTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_CheckTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).CheckTransaction(ctx, req.(*SignTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_WalletHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WalletHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).WalletHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_WalletHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).WalletHistory(ctx, req.(*WalletHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Wallets_ServiceDesc is the grpc.ServiceDesc for Wallets service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Wallets_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.vault.v1.Wallets",
+	HandlerType: (*WalletsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CreateWallet",
+			Handler:    _Wallets_CreateWallet_Handler,
+		},
+		{
+			MethodName: "GetWallet",
+			Handler:    _Wallets_GetWallet_Handler,
+		},
+		{
+			MethodName: "ListWallets",
+			Handler:    _Wallets_ListWallets_Handler,
+		},
+		{
+			MethodName: "GetWalletAddress",
+			Handler:    _Wallets_GetWalletAddress_Handler,
+		},
+		{
+			MethodName: "SetWalletRules",
+			Handler:    _Wallets_SetWalletRules_Handler,
+		},
+		{
+			MethodName: "ReleaseWallet",
+			Handler:    _Wallets_ReleaseWallet_Handler,
+		},
+		{
+			MethodName: "SignTransaction",
+			Handler:    _Wallets_SignTransaction_Handler,
+		},
+		{
+			MethodName: "CheckTransaction",
+			Handler:    _Wallets_CheckTransaction_Handler,
+		},
+		{
+			MethodName: "WalletHistory",
+			Handler:    _Wallets_WalletHistory_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "transport/vaultpb/vault.proto",
+}
+
+const (
 	Log_ListEvents_FullMethodName    = "/conclave.vault.v1.Log/ListEvents"
 	Log_ReadRecords_FullMethodName   = "/conclave.vault.v1.Log/ReadRecords"
 	Log_TreeHeads_FullMethodName     = "/conclave.vault.v1.Log/TreeHeads"

@@ -129,6 +129,7 @@ type Request struct {
 	Input   *Input      // nil: there is nothing for grants and approvers to look at
 	// PartOf is the action that the caller asked for, if this is a step of it: the right is that one's.
 	PartOf fsm.Action
+	Rules  uint64 // the revision of the wallet's rules that allow the use; 0 for other keys
 }
 
 // Input is what one call gives to a key. The steps and tries of the call share it, and with it one approval.
@@ -334,6 +335,9 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	p := s.Permit(req.Op, &k, v, req.Reason)
 	if !p.Allowed {
 		return Selected{}, refusal(p, k, v)
+	}
+	if err := req.outdated(s); err != nil {
+		return Selected{}, err
 	}
 	if p.Exception && (g.cfg.Except == nil || policy.Authorize(s, req.Caller, exception, on) != nil) {
 		return Selected{}, fmt.Errorf("%w: %s version %d is %s, and %s takes the role administrator, or a grant of %s", ErrKeyState, k.Name, v.Version, v.State, req.Op.Verb(), exception)

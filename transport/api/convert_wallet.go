@@ -1,0 +1,159 @@
+package api
+
+import (
+	"encoding/base64"
+	"encoding/pem"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/wallet"
+)
+
+func walletReply(w wallet.Wallet, err error) (*vaultpb.WalletReply, error) {
+	if err != nil {
+		return nil, err
+	}
+	shown := listedWalletToPB(w)
+	shown.Rules, shown.PendingRequests = rulesToPB(w.Rules), w.Pending()
+	shown.Limits = each(w.State.Wallets().Uses(w.Wallet), limitUseToPB)
+	return &vaultpb.WalletReply{Wallet: shown, Warnings: w.Warnings(), Index: w.State.Applied()}, nil
+}
+
+func listedWalletToPB(w wallet.Wallet) *vaultpb.Wallet {
+	a := w.Account
+	return &vaultpb.Wallet{
+		Name: string(w.Key.Name), Chain: string(a.Chain), State: w.Key.PrimaryVersion().State.String(), Address: a.Address, Hd: a.HD(),
+		Network: a.Network, Script: a.Script, Held: w.State.Wallets().Held(w.Wallet), BackedUp: w.BackedUp,
+	}
+}
+
+func limitUseToPB(u fsm.LimitUse) *vaultpb.LimitUse {
+	if u.To == nil {
+		u.To = []string{"fees"}
+	}
+	return &vaultpb.LimitUse{
+		ChainId: u.ChainID, Asset: u.Asset, To: u.To, Spent: string(u.Spent), PerPeriod: string(u.PerPeriod), Remaining: string(u.Remaining),
+		WithoutApproval: string(u.WithoutApproval),
+	}
+}
+
+func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
+	rules := &vaultpb.WalletRules{
+		Period: durationpb.New(r.Period), Rescue: r.Rescue, Addresses: r.Addresses, Chains: each(r.Chains, chainRulesToPB), Messages: r.Messages,
+	}
+	if r.Approvers != (fsm.Approvers{}) {
+		rules.Approvers = &vaultpb.WalletApprovers{Group: r.Approvers.Group, Count: r.Approvers.Count}
+	}
+	return rules
+}
+
+func chainRulesToPB(c fsm.ChainRules) *vaultpb.ChainRules {
+	return &vaultpb.ChainRules{
+		ChainId: c.ChainID, Native: c.Native, Safes: c.Safes, MaxCalldata: c.MaxCalldata,
+		Fees: &vaultpb.FeeRules{
+			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
+		},
+		Tokens: each(c.Tokens, func(a fsm.Asset) *vaultpb.WalletToken {
+			return &vaultpb.WalletToken{Symbol: a.Symbol, Contract: a.Contract, Decimals: a.Decimals}
+		}),
+		Limits: each(c.Limits, func(l fsm.Limit) *vaultpb.WalletLimit {
+			return &vaultpb.WalletLimit{
+				Asset: l.Asset, To: l.To, PerTransaction: string(l.PerTransaction), PerPeriod: string(l.PerPeriod),
+				ApprovalAfter: string(l.ApprovalAfter), ConfirmedBy: base64.StdEncoding.EncodeToString(l.ConfirmedBy),
+			}
+		}),
+		Calls: each(c.Calls, func(r fsm.CallRule) *vaultpb.CallRule {
+			return &vaultpb.CallRule{Contract: r.Contract, Method: r.Method, Approval: r.Approval}
+		}),
+		TypedData: each(c.TypedData, func(r fsm.CallRule) *vaultpb.TypedDataRule {
+			return &vaultpb.TypedDataRule{Contract: r.Contract, Type: r.Method, Approval: r.Approval}
+		}),
+	}
+}
+
+func rulesFromPB(r *vaultpb.WalletRules) (fsm.WalletRules, error) {
+	rules := fsm.WalletRules{
+		Period: duration(r.GetPeriod()), Approvers: fsm.Approvers{Group: r.GetApprovers().GetGroup(), Count: r.GetApprovers().GetCount()},
+		Rescue: r.GetRescue(), Addresses: r.GetAddresses(), Chains: each(r.GetChains(), chainRulesFromPB), Messages: r.GetMessages(),
+	}
+	for i, c := range r.GetChains() {
+		for j, l := range c.GetLimits() {
+			key, ok := confirmerFromPB(l.GetConfirmedBy())
+			if !ok {
+				return rules, fmt.Errorf("%w: the rules: chains[%d]: limits[%d]: confirmed_by is not a public key in PEM or base64",
+					control.ErrInvalid, i, j)
+			}
+			rules.Chains[i].Limits[j].ConfirmedBy = key
+		}
+	}
+	return rules, nil
+}
+
+func confirmerFromPB(text string) (der []byte, ok bool) {
+	if block, _ := pem.Decode([]byte(strings.TrimSpace(text))); block != nil {
+		return block.Bytes, block.Type == "PUBLIC KEY" && len(block.Bytes) > 0
+	}
+	der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), ""))
+	return der, err == nil && (len(der) > 0 || text == "")
+}
+
+// chainRulesFromPB leaves confirmed_by to rulesFromPB.
+func chainRulesFromPB(c *vaultpb.ChainRules) fsm.ChainRules {
+	fees := c.GetFees()
+	return fsm.ChainRules{
+		ChainID: c.GetChainId(), Native: c.GetNative(), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(),
+		Fees: fsm.FeeRules{
+			PerTransaction: fsm.Decimal(fees.GetPerTransaction()), PerPeriod: fsm.Decimal(fees.GetPerPeriod()),
+			DataPerByte: fsm.Decimal(fees.GetDataPerByte()),
+		},
+		Tokens: each(c.GetTokens(), func(t *vaultpb.WalletToken) fsm.Asset {
+			return fsm.Asset{Symbol: t.GetSymbol(), Contract: t.GetContract(), Decimals: t.GetDecimals()}
+		}),
+		Limits: each(c.GetLimits(), func(l *vaultpb.WalletLimit) fsm.Limit {
+			return fsm.Limit{
+				Asset: l.GetAsset(), To: l.GetTo(), PerTransaction: fsm.Decimal(l.GetPerTransaction()), PerPeriod: fsm.Decimal(l.GetPerPeriod()),
+				ApprovalAfter: fsm.Decimal(l.GetApprovalAfter()),
+			}
+		}),
+		Calls: each(c.GetCalls(), func(r *vaultpb.CallRule) fsm.CallRule {
+			return fsm.CallRule{Contract: r.GetContract(), Method: r.GetMethod(), Approval: r.GetApproval()}
+		}),
+		TypedData: each(c.GetTypedData(), func(r *vaultpb.TypedDataRule) fsm.CallRule {
+			return fsm.CallRule{Contract: r.GetContract(), Method: r.GetType(), Approval: r.GetApproval()}
+		}),
+	}
+}
+
+func signingFromPB(r *vaultpb.SignTransactionRequest) wallet.Request {
+	c := r.GetConfirmation()
+	return wallet.Request{
+		Name: fsm.KeyName(r.GetName()), Transaction: []byte(r.GetTransaction()), TypedData: []byte(r.GetTypedData()), Message: r.GetMessage(),
+		PSBT: r.GetPsbt(), From: r.GetFrom(), Path: r.GetPath(), ToPath: r.GetToPath(), Withdrawal: c.GetWithdrawalId(),
+		Confirmation: fsm.Confirmation{IssuedAt: c.GetIssuedAt(), Signature: wallet.PlainSignature(c.GetSignature())},
+	}
+}
+
+func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
+	t := fsm.ReadSigned(e)
+	return &vaultpb.SignedTransaction{
+		Time: stamp(e.Time), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
+		MaxFee: t.MaxFee, Contract: t.Contract, Method: t.Method, WithdrawalId: t.Withdrawal, Replaces: t.Replaces, Approved: t.Approved,
+		Rescue: e.Action == fsm.OpSignRescue,
+		Payments: each(t.Payments, func(p fsm.SignedPayment) *vaultpb.WalletPayment {
+			return &vaultpb.WalletPayment{Asset: p.Asset, Amount: p.Amount, To: p.To, Allowance: p.Allowance}
+		}),
+	}
+}
+
+func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet) *vaultpb.Allowance {
+	amount, symbol := a.InUnits(w)
+	return &vaultpb.Allowance{
+		ChainId: a.ChainID, Owner: a.Owner, Asset: symbol, Contract: a.Token, Spender: a.Spender, Amount: string(amount), Id: a.ID,
+		Time: stamp(a.At),
+	}
+}

@@ -1,0 +1,171 @@
+package wallet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// maxTries bounds how often a request is decided again because the rules changed while it was signed.
+const maxTries = 3
+
+// job is a decoded request, and what the rules of one state say of it.
+type job struct {
+	decoded
+	state      *fsm.State
+	use        guard.Request
+	assessment fsm.Assessment
+}
+
+// prepare authorises an action on the request's wallet, and decodes and assesses the request. If it fails after the wallet was found,
+// the job still has its use.
+func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (j job, err error) {
+	name := r.Name
+	if name == "" {
+		if name, err = bySender(s, c, action, r); err != nil {
+			return j, err
+		}
+	}
+	w, err := find(s, c, action, name)
+	if err != nil {
+		return j, err
+	}
+	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.size()), Rules: w.Revision}
+	a, err := k.account(w)
+	if err != nil {
+		return j, err
+	}
+	if j.decoded, err = a.decode(name, r); err == nil {
+		j.assessment = s.Wallets().Assess(&j.command, j.use.Op)
+	}
+	return j, err
+}
+
+func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (fsm.KeyName, error) {
+	sender, err := r.sender()
+	if err != nil {
+		return "", err
+	}
+	for w := range s.Wallets().All("") {
+		if w.Account.Address == sender && policy.Authorize(s, c, action, s.OfKey(w.Key)) == nil {
+			return w.Key, nil
+		}
+	}
+	if err := policy.Identify(s, c); err != nil {
+		return "", err
+	}
+	return "", fmt.Errorf("%w: none of your wallets has the address %s; for another address of an HD wallet, name the wallet and the path",
+		guard.ErrNotFound, sender)
+}
+
+// admit returns a job that is worth signing. Only a plain yes is taken from this node's own state, which may be behind: the state machine
+// decides again in any case. Refusals come from the leader's state, and stay out of the Raft log.
+func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job, error) {
+	j, err := k.prepare(k.plane.State(), c, fsm.OpSignTransfer, r)
+	if err == nil && j.assessment.Result.Code == fsm.CodeOK && j.assessment.Approval == "" {
+		return j, nil
+	}
+	s, err := k.present(ctx)
+	if err != nil {
+		return job{}, err
+	}
+	if j, err = k.prepare(s, c, fsm.OpSignTransfer, r); err != nil {
+		return j, err
+	}
+	if err := control.Refusal(j.assessment.Result); err != nil || j.assessment.Approval == "" {
+		return j, err
+	}
+	entry := fsm.Entry{Command: j.command.Command(j.use.Op), Actor: c.ID, Credential: c.Credential, Time: s.Time()}
+	if result, logged := s.Preview(entry); !logged { // its request is open already, and still waits
+		return j, control.Refusal(result)
+	}
+	return j, nil
+}
+
+// Sign signs what the wallet's rules allow. It returns the signature only when what it can spend is committed. A caller who gets no
+// answer can repeat the request on any node.
+func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signed Signed, err error) {
+	policy.Note(ctx, fsm.OpSignTransfer)
+	if err := r.check(); err != nil {
+		return Signed{}, err
+	}
+	for range maxTries {
+		var j job
+		if j, err = k.admit(ctx, c, r); err != nil {
+			if refused, is := errors.AsType[*control.Refused](err); is && j.use.Name != "" && refused.Code != fsm.CodeInvalid {
+				k.guard.RecordRefusal(ctx, j.use, err)
+			}
+			return Signed{}, err
+		}
+		if signed, err = k.sign(ctx, j); !errors.Is(err, guard.ErrRulesChanged) {
+			break
+		}
+	}
+	return signed, err
+}
+
+// sign commits inside the guard's use, so that the guard's deciding check comes after the commit.
+func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
+	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, _ guard.Selected) (err error) {
+		signatures := make([][]byte, len(j.inputs))
+		for i, in := range j.inputs {
+			if signatures[i], err = guard.SignChild(ctx, key, in); err != nil {
+				return err
+			}
+		}
+		if signed, err = j.assemble(signatures); err != nil {
+			return err
+		}
+		j.command.ID = signed.ID
+		_, err = k.plane.WriteRepeatable(ctx, j.use.Caller, j.command.Command(j.use.Op))
+		return err
+	})
+	if err != nil {
+		return Signed{}, err
+	}
+	signed.Index = selected.Index
+	return signed, nil
+}
+
+// Explanation is what Sign would do with a request.
+type Explanation struct {
+	Refusal          string // empty: the rules allow it
+	Approval         string // why approvers must agree; empty: they need not
+	Words            []string
+	Limits           []fsm.LimitUse
+	ConfirmationText string
+	Index            uint64
+}
+
+// Check explains a decision to anyone who may read the wallet. It is about the rules, and not about the caller's right to sign.
+func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Explanation, error) {
+	policy.Note(ctx, fsm.ReadKey)
+	if err := r.check(); err != nil {
+		return Explanation{}, err
+	}
+	s, err := k.present(ctx)
+	if err != nil {
+		return Explanation{}, err
+	}
+	j, err := k.prepare(s, c, fsm.ReadKey, r)
+	if never, is := errors.AsType[*control.Refused](err); is {
+		return Explanation{Refusal: never.Message, Index: s.Applied()}, nil
+	}
+	a := j.assessment
+	if err == nil && a.Result.Code == fsm.CodeInvalid {
+		err = control.Refusal(a.Result)
+	}
+	if err != nil {
+		return Explanation{}, err
+	}
+	e := Explanation{Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied()}
+	if r.Withdrawal != "" {
+		e.ConfirmationText = j.command.Transfer.ConfirmationText(s.ClusterID(), j.use.Name, r.Confirmation.IssuedAt)
+	}
+	return e, nil
+}

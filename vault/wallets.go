@@ -1,0 +1,49 @@
+package vault
+
+import (
+	"context"
+	"crypto/sha256"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/wallet"
+)
+
+// CreateWallet makes a key that is a wallet. With wrapped material it imports the key as Import does, and otherwise it generates one.
+func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, spec wallet.Spec, importKey string,
+	wrapped []byte,
+) (fsm.Result, error) {
+	imports, action := importKey != "" || len(wrapped) > 0, fsm.ActionOf(fsm.CreateKey{})
+	if imports {
+		action = importAction
+	}
+	spec, err := spec.Normal(imports) // before an import key is spent
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	n.Algorithm, n.Labels = spec.Algorithm(), sorted(ks.plane.State().NormalLabels(n.Labels))
+	if err := ks.mayCreate(ctx, c, action, n); err != nil {
+		return fsm.Result{}, err
+	}
+	made := imported{ID: newKeyID()}
+	if imports {
+		made, err = ks.askHolder(ctx, importQuery{
+			Caller: c, RequestID: id, ImportKey: importKey, Name: n.Name, Algorithm: n.Algorithm, Wrapped: wrapped,
+		})
+	} else {
+		made.Material, err = ks.generate(ctx, hsm.Binding{KeyID: string(made.ID), Version: 1, Algorithm: n.Algorithm}, false)
+	}
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	create := n.command(made.ID, made.Material)
+	if create.Wallet, err = spec.For(made.Material.PublicKey); err != nil {
+		return fsm.Result{}, err
+	}
+	var cmd fsm.Command = create
+	if imports {
+		cmd = fsm.ImportKey{Key: create, ImportKey: made.From}
+	}
+	return ks.plane.Write(ctx, c, id, []any{n, spec, importKey, sha256.Sum256(wrapped)}, cmd)
+}
