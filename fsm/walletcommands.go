@@ -61,7 +61,7 @@ func (c SetWalletRules) replay(r *restore) Taken {
 	case c.Rules.Loosens(&w.Rules) == "":
 		return r.repeat(keySubject(c.Name), c)
 	}
-	r.cannot("its rules were changed, and allow less in part: set them again (conclave wallet rules)")
+	r.cannot("its rules were changed, and allow less in part: set them again (conclave wallet set-rules)")
 	return r.finish(keySubject(c.Name))
 }
 

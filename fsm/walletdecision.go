@@ -119,7 +119,7 @@ func (d *decision) byRescue() error {
 	state, to := d.key.PrimaryVersion().State, d.wallet.Rules.Rescue
 	if to == "" {
 		return refuse(CodeState, "wallet %s is %s, and signs only to its rescue address, which its rules lack: "+
-			"add one with its approvers (conclave wallet rules)", d.Name, state)
+			"add one with its approvers (conclave wallet set-rules)", d.Name, state)
 	}
 	elsewhere := func(p Payment) bool { return !p.revokes() && (p.Allowance != NoAllowance || p.To != to && !p.Own) }
 	if kind := d.Transfer.Kind; kind != KindTransfer && kind != KindCancellation || slices.ContainsFunc(d.Transfer.Payments, elsewhere) {

@@ -41,7 +41,7 @@ func TestBenchCluster(t *testing.T) {
 	dir := t.TempDir()
 	var r bench.ClusterReport
 	caller{env: map[string]string{"TMPDIR": dir}}.document(t, &r, "bench", "cluster", "--time", "50ms", "--connections", "2")
-	if r.Nodes != 3 || r.Idle <= 0 || len(r.Operations) != 7 {
+	if r.Nodes != 3 || r.Idle <= 0 || len(r.Operations) != 8 {
 		t.Errorf("%+v", r)
 	}
 	for _, c := range r.Operations {

@@ -57,6 +57,7 @@ type api struct {
 	vaultpb.ApprovalsClient
 	vaultpb.LoginsClient
 	vaultpb.IssuersClient
+	vaultpb.WalletsClient
 	vaultpb.LogClient
 	vaultpb.CeremoniesClient
 }
@@ -98,11 +99,12 @@ func New(conn grpc.ClientConnInterface, node Node) *Console {
 func newConsole(conn grpc.ClientConnInterface) *Console {
 	c := &Console{mux: http.NewServeMux(), api: api{
 		vaultpb.NewKeysClient(conn), vaultpb.NewClassesClient(conn), vaultpb.NewClusterClient(conn), vaultpb.NewAccessClient(conn), vaultpb.NewApprovalsClient(conn),
-		vaultpb.NewLoginsClient(conn), vaultpb.NewIssuersClient(conn), vaultpb.NewLogClient(conn), vaultpb.NewCeremoniesClient(conn),
+		vaultpb.NewLoginsClient(conn), vaultpb.NewIssuersClient(conn), vaultpb.NewWalletsClient(conn), vaultpb.NewLogClient(conn),
+		vaultpb.NewCeremoniesClient(conn),
 	}}
 	for pattern, show := range map[string]page{
 		"GET {$}": clusterPage, "GET keys": keysPage, "GET key": keyPage, "GET change": changePage, "POST change": change,
-		"GET incident": incidentPage,
+		"GET incident": incidentPage, "GET wallets": walletsPage, "GET wallet": walletPage,
 
 		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,

@@ -30,16 +30,13 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", control.ErrInvalid, fmt.Errorf(format, args...))
 }
 
-// Normal checks a spec, and returns it with its defaults and with its rules in their canonical spelling.
-func (s Spec) Normal(imported bool) (_ Spec, err error) {
-	s.HD = s.HD || s.XPub != ""
+// WithDefaults checks the chain, the network and the script, and fills in those that are not given.
+func (s Spec) WithDefaults() (Spec, error) {
 	switch {
 	case s.Chain != fsm.Ethereum && s.Chain != fsm.Bitcoin:
 		return s, invalid("chain must be ethereum or bitcoin, not %.40q", s.Chain)
 	case s.Chain == fsm.Ethereum && s.Network+s.Script != "":
 		return s, invalid("network and script are for Bitcoin; the rules of an Ethereum wallet name its chains by chain_id")
-	case (s.XPub != "") != (imported && s.HD):
-		return s, invalid("an xpub is given with the private key of an imported HD wallet, and only then")
 	case s.Chain == fsm.Bitcoin:
 		network, err := bitcoin.ParseNetwork(cmp.Or(s.Network, string(bitcoin.Mainnet)))
 		script, scriptErr := bitcoin.ParseScript(cmp.Or(s.Script, string(bitcoin.P2WPKH)))
@@ -48,9 +45,20 @@ func (s Spec) Normal(imported bool) (_ Spec, err error) {
 		}
 		s.Network, s.Script = string(network), string(script)
 	}
+	return s, nil
+}
+
+// Normal checks a spec, and returns it with its defaults and with its rules in their canonical spelling.
+func (s Spec) Normal(imported bool) (_ Spec, err error) {
+	if s, err = s.WithDefaults(); err != nil {
+		return s, err
+	}
+	if s.HD = s.HD || s.XPub != ""; (s.XPub != "") != (imported && s.HD) {
+		return s, invalid("an xpub is given with the private key of an imported HD wallet, and only then")
+	}
 	account := fsm.Account{Chain: s.Chain, Network: s.Network}
 	if s.HD {
-		account.Extended = "not known yet"
+		account.Extended = "not known yet" // it follows from the key, and the rules need only know that there is one
 	}
 	s.Rules, err = NormalRules(account, s.Rules)
 	return s, err

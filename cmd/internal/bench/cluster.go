@@ -68,8 +68,8 @@ returns its input ("echo"), and three Raft nodes whose state machine does nothin
 follower. Writes go to the leader.
 
 CPU is the processor time that all nodes together spend on one call, excluding the caller's. A key operation is compared with an
-echo plus the cryptographic primitive, and a key creation with an append. Other load on the machine affects the rates more than the
-ratios.`,
+echo plus the cryptographic primitive, a key creation with an append, and a wallet's signature with a key creation. Other load on the
+machine affects the rates more than the ratios.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opt.each < minEach || opt.each > maxEach {
@@ -135,6 +135,7 @@ type measurement struct {
 	bare    []*grpc.ClientConn
 	uses    []*client.Client // of one node, which does not lead if there is another
 	writes  []*client.Client // of the one that leads
+	signers []*client.Client // likewise, and of one ordinary user
 	created atomic.Int64
 }
 
@@ -155,7 +156,7 @@ func (m *measurement) close() {
 	for _, c := range m.bare {
 		_ = c.Close()
 	}
-	for _, c := range slices.Concat(m.uses, m.writes) {
+	for _, c := range slices.Concat(m.uses, m.writes, m.signers) {
 		_ = c.Close()
 	}
 }
@@ -232,6 +233,10 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 		}
 		all = append(all, l)
 	}
+	wallet, err := m.walletLoad(ctx, nodes)
+	if err != nil {
+		return nil, err
+	}
 	return append(all,
 		&load{name: "get a key", processes: nodes, call: func(ctx context.Context, i int) error {
 			_, err := m.uses[i].GetKey(ctx, &vaultpb.GetKeyRequest{Name: "bench/" + string(uses[0])})
@@ -242,7 +247,8 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 			name := fmt.Sprintf("bench/made/%d", m.created.Add(1))
 			_, err := m.writes[i].CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: name, Algorithm: string(uses[0])})
 			return err
-		}}), nil
+		}},
+		wallet), nil
 }
 
 func (m *measurement) all(ctx context.Context) (ClusterReport, error) {
@@ -377,6 +383,9 @@ func costs(loads []*load) []Cost {
 		case l.primitive != nil:
 			c.Floor, c.Beside = echo+1e6/l.own.perCPU(), "echo and primitive, cpu"
 			c.Ratio = c.CPU / c.Floor
+		case l.name == walletSigned:
+			created := all[len(all)-1]
+			c.Floor, c.Beside, c.Ratio = created.Rate, created.Operation+", per second", c.Rate/created.Rate
 		case bareWrites > 0:
 			c.Floor, c.Beside, c.Ratio = bareWrites, "append, per second", c.Rate/bareWrites
 		default:

@@ -18,6 +18,7 @@ import (
 var groups = []struct{ title, commands string }{
 	{"Keys", "key class sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp apply export bulk incident lockdown"},
 	{"Certificate authorities", "ca"},
+	{"Wallets", "wallet"},
 	{"Identity and access", "login logout factor provider grant deny grants roles group review can-i who-can why approval request"},
 	{"Audit", "log watch usage report"},
 	{"Cluster", "status alerts console node pki token agent kms-plugin p11 backup seal unseal ceremony custodian rehearse level clock actions"},

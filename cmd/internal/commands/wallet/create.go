@@ -1,0 +1,197 @@
+package wallet
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ecdsa"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wallet"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+)
+
+// maxSecretFile bounds a phrase, a passphrase or a private key, also in UTF-16.
+const maxSecretFile = 4 << 10
+
+// newWallet is a command that creates one. Prepare may complete the request before it is sent.
+func newWallet(e *cli.Env, use, short string, prepare func(context.Context, *client.Client, *vaultpb.CreateWalletRequest) error,
+) (*cobra.Command, *vaultpb.CreateWalletRequest) {
+	req := &vaultpb.CreateWalletRequest{}
+	var rules string
+	var labels []string
+	c := &cobra.Command{Use: use + " NAME", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: cobra.NoFileCompletions}
+	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		req.Name, req.RequestId = args[0], e.Flags.RequestID
+		if req.Labels, err = cli.SplitPairs("label", labels); err != nil {
+			return err
+		}
+		if req.Rules, err = readRules(e, rules); err != nil {
+			return err
+		}
+		if err := prepare(cmd.Context(), c, req); err != nil {
+			return err
+		}
+		reply, err := c.CreateWallet(cmd.Context(), req)
+		return showWallet(e, reply, err)
+	})
+	f := c.Flags()
+	f.StringVar(&req.Chain, "chain", "", "ethereum, also for other EVM chains, or bitcoin")
+	f.StringVar(&rules, "rules", "", "`file` with the rules, in YAML or JSON; - is stdin")
+	f.StringVar(&req.Network, "network", "", "Bitcoin: mainnet, testnet, signet or regtest (default: mainnet)")
+	f.StringVar(&req.Script, "script", "", "Bitcoin: p2wpkh, or taproot, which needs soft tokens on every node (default: p2wpkh)")
+	f.StringVar(&req.Class, "class", fsm.ClassStandard, "class whose controls apply to the wallet's key, except for its periods")
+	f.StringVar(&req.Description, "description", "", "description of the wallet")
+	listflag.LinesVar(f, &labels, "label", "`name=value`, repeatable; users=a,b lists who may use the wallet")
+	cli.Required(c, "chain", "rules")
+	cli.Complete(c, "chain", string(fsm.Ethereum), string(fsm.Bitcoin))
+	cli.Complete(c, "network", "mainnet", "testnet", "signet", "regtest")
+	cli.Complete(c, "script", "p2wpkh", "taproot")
+	e.CompleteFlag(c, "class", cli.ClassNames)
+	return c, req
+}
+
+func createCommand(e *cli.Env) *cobra.Command {
+	generated := func(context.Context, *client.Client, *vaultpb.CreateWalletRequest) error { return nil }
+	c, req := newWallet(e, "create", "Generate a wallet with rules", generated)
+	c.Example = "  conclave wallet create treasury/hot --chain ethereum --rules rules.yaml"
+	c.Flags().BoolVar(&req.Hd, "hd", false, "derive many addresses from one key (BIP-32); needs soft tokens on every node")
+	return c
+}
+
+// secretFiles say where the key of an imported wallet is.
+type secretFiles struct {
+	phrase, passphrase, key, path string
+}
+
+func importCommand(e *cli.Env) *cobra.Command {
+	var from secretFiles
+	c, _ := newWallet(e, "import", "Import a wallet from a BIP-39 phrase or a private key",
+		func(ctx context.Context, c *client.Client, req *vaultpb.CreateWalletRequest) error {
+			spec, err := specOf(req, from.phrase != "")
+			if err != nil {
+				return err
+			}
+			var key []byte
+			if key, req.Xpub, err = from.read(e, spec); err != nil {
+				return err
+			}
+			defer clear(key)
+			return wrap(ctx, c, req, string(spec.Algorithm()), key)
+		})
+	c.Long = `Import a wallet. A phrase gives an HD wallet, and a private key a wallet with one address. The command wraps the key to a
+one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind anyone who still has the phrase or the key.`
+	f := c.Flags()
+	f.StringVar(&from.phrase, "phrase-file", "", "`file` with the words of an English BIP-39 phrase; - is stdin")
+	f.StringVar(&from.passphrase, "passphrase-file", "", "`file` with the phrase's passphrase, if it has one")
+	f.StringVar(&from.path, "account-path", "", "`path` of the phrase's account (default: the first account of BIP-44, BIP-84 or BIP-86)")
+	f.StringVar(&from.key, "key-file", "", "`file` with a private key as 64 hexadecimal digits; - is stdin")
+	c.MarkFlagsOneRequired("phrase-file", "key-file")
+	for _, ofPhrase := range []string{"phrase-file", "passphrase-file", "account-path"} {
+		c.MarkFlagsMutuallyExclusive("key-file", ofPhrase)
+	}
+	return c
+}
+
+// specOf tells the algorithm and the account's path of a request.
+func specOf(req *vaultpb.CreateWalletRequest, hd bool) (wallet.Spec, error) {
+	spec, err := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript(), HD: hd}.WithDefaults()
+	if err != nil {
+		return spec, cli.BadArgument(err.Error(), "")
+	}
+	return spec, nil
+}
+
+// read returns the private key in PKCS #8, and the xpub of an HD wallet.
+func (f secretFiles) read(e *cli.Env, spec wallet.Spec) (key []byte, xpub string, err error) {
+	secret, err := readSecret(e, cmp.Or(f.phrase, f.key))
+	if err != nil {
+		return nil, "", err
+	}
+	defer clear(secret)
+	if f.key != "" {
+		key, err = keyFromHex(secret)
+	} else {
+		key, xpub, err = f.fromPhrase(e, secret, spec)
+	}
+	if errors.Is(err, hd.ErrInvalid) {
+		err = cli.BadArgument(err.Error(), "")
+	}
+	return key, xpub, err
+}
+
+func (f secretFiles) fromPhrase(e *cli.Env, phrase []byte, spec wallet.Spec) (key []byte, xpub string, err error) {
+	var passphrase []byte
+	if f.passphrase != "" {
+		if passphrase, err = readSecret(e, f.passphrase); err != nil {
+			return nil, "", err
+		}
+		defer clear(passphrase)
+		if len(passphrase) == 0 { // it would silently give another wallet
+			return nil, "", cli.BadArgument("the passphrase is empty", "without --passphrase-file, if the phrase has none")
+		}
+	}
+	path := spec.AccountPath()
+	if f.path != "" {
+		if path, err = hd.ParsePath(f.path); err != nil {
+			return nil, "", err
+		}
+	}
+	return hd.FromPhrase(phrase, passphrase, path)
+}
+
+func readSecret(e *cli.Env, path string) ([]byte, error) {
+	if path == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin) {
+		return nil, cli.BadArgument("a terminal would show the secret as it is typed", "name its file, or pipe it into this command")
+	}
+	file, err := e.ReadInput(path, maxSecretFile, "a file with only the secret")
+	return textfile.Secret(file), err
+}
+
+func keyFromHex(text []byte) ([]byte, error) {
+	scalar := make([]byte, 32)
+	defer clear(scalar)
+	digits := bytes.TrimPrefix(bytes.TrimSpace(text), []byte("0x"))
+	if len(digits) == hex.EncodedLen(len(scalar)) {
+		if _, err := hex.Decode(scalar, digits); err == nil { // its error would quote a part of the secret
+			return hd.PKCS8(scalar)
+		}
+	}
+	return nil, cli.BadArgument("the file does not hold a private key as 64 hexadecimal digits", "--phrase-file, for a BIP-39 phrase")
+}
+
+// wrap puts a private key into the request, wrapped to a new import key.
+func wrap(ctx context.Context, c *client.Client, req *vaultpb.CreateWalletRequest, algorithm string, key []byte) error {
+	made, err := c.CreateImportKey(ctx, &vaultpb.CreateImportKeyRequest{Name: req.GetName(), Algorithm: algorithm, Form: "ecdh"})
+	if err != nil {
+		return err
+	}
+	spki, err := cli.PublicKeyOf([]byte(made.GetPublicKey()))
+	if err != nil {
+		return fmt.Errorf("the node's import key: %w", err)
+	}
+	parsed, err := x509.ParsePKIXPublicKey(spki)
+	public, onCurve := parsed.(*ecdsa.PublicKey)
+	if err != nil || !onCurve {
+		return errors.New("the node's import key is not a P-256 key")
+	}
+	point, err := public.ECDH()
+	if err != nil {
+		return fmt.Errorf("the node's import key: %w", err)
+	}
+	req.ImportKey = made.GetId()
+	req.Wrapped, err = keywrap.WrapECDH(point, key)
+	return err
+}

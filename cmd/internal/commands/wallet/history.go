@@ -1,0 +1,81 @@
+package wallet
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+var historyLayout = cli.Layout{
+	Brief: []cli.Column{cli.At("time"), cli.At("kind"), cli.At("nonce"), cli.At("id"), {Title: "WHAT", Value: effect}},
+	Wide: append(
+		cli.ColumnsOf("time", "by", "kind", "chain_id", "from", "nonce", "id", "replaces", "max_fee", "withdrawal_id", "approved", "rescue"),
+		cli.Column{Title: "WHAT", Value: effect},
+	),
+}
+
+// effect says what a signed transaction pays and calls.
+func effect(o cli.Object) any {
+	var parts []string
+	payments, _ := cli.RowsOf(o.Get("payments"))
+	for _, p := range payments {
+		part := cli.TextOf(p.Get("amount")) + " " + cli.TextOf(p.Get("asset")) + " to " + cli.TextOf(p.Get("to"))
+		if p.Get("allowance") == true {
+			part = "allows " + part
+		}
+		parts = append(parts, part)
+	}
+	if contract := cli.TextOf(o.Get("contract")); contract != "" {
+		parts = append(parts, cli.TextOf(o.Get("method"))+" on "+contract)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func historyCommand(e *cli.Env) *cobra.Command {
+	pages := cli.Paging{None: "the wallet has signed nothing"}
+	c := ofWallet(e, "history", "List everything that a wallet has signed, and its open allowances",
+		func(cmd *cobra.Command, c *client.Client, name string) error {
+			// Only the first page has the allowances and says what is archived, and the list ends with the members of the last one.
+			var first *vaultpb.WalletHistoryReply
+			ask := func(ctx context.Context, req *vaultpb.WalletHistoryRequest, opts ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error) {
+				reply, err := c.WalletHistory(ctx, req, opts...)
+				if err == nil {
+					first = cmp.Or(first, reply)
+					reply.Allowances, reply.Archived = first.GetAllowances(), first.GetArchived()
+				}
+				return reply, err
+			}
+			if err := cli.PrintList(cmd, e, &pages, ask, &vaultpb.WalletHistoryRequest{Name: name}, historyLayout); err != nil {
+				return err
+			}
+			if first.GetArchived() != nil {
+				e.Say("earlier transactions may have left the nodes for the log's archives: see conclave help archive")
+			}
+			if e.Structured() {
+				return nil
+			}
+			return e.WriteText(allowancesTable(first.GetAllowances()))
+		})
+	c.Long = `List everything that a wallet has signed, oldest first, for reconciliation with the chain. A signature cannot be recalled, so
+each transaction can still be mined until another one has used its nonce or one of its inputs. The open allowances follow.`
+	pages.Flags(c)
+	return c
+}
+
+func allowancesTable(open []*vaultpb.Allowance) string {
+	if len(open) == 0 {
+		return ""
+	}
+	rows := []string{"CHAIN\tOPEN ALLOWANCE\tSPENDER\tOWNER"}
+	for _, a := range open {
+		rows = append(rows, strings.Join([]string{chainName(a.GetChainId()), a.GetAmount() + " " + a.GetAsset(), a.GetSpender(), a.GetOwner()}, "\t"))
+	}
+	return "\n" + table(rows)
+}

@@ -1,0 +1,236 @@
+package wallet
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"gopkg.in/yaml.v3"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// maxRulesFile leaves room for comments around the largest rules that the cluster accepts.
+const maxRulesFile = 1 << 20
+
+// rulesFile is a wallet's rules as people write them. The cluster checks what they mean.
+type rulesFile struct {
+	Period    time.Duration `yaml:"period"`
+	Approvers *approvers    `yaml:"approvers,omitempty,flow"`
+	Rescue    word          `yaml:"rescue,omitempty"`
+	Addresses uint32        `yaml:"addresses,omitempty"`
+	Messages  []string      `yaml:"messages,omitempty"`
+	Chains    []chainRules  `yaml:"chains"`
+}
+
+type approvers struct {
+	Group word   `yaml:"group,omitempty"`
+	Count uint32 `yaml:"count"`
+}
+
+type chainRules struct {
+	ChainID     uint64           `yaml:"chain_id,omitempty"`
+	Native      word             `yaml:"native,omitempty"`
+	Fees        fees             `yaml:"fees,flow"`
+	Tokens      map[string]token `yaml:"tokens,omitempty"`
+	Limits      []limit          `yaml:"limits,omitempty"`
+	Calls       []call           `yaml:"calls,omitempty"`
+	TypedData   []typedData      `yaml:"typed_data,omitempty"`
+	Safes       []string         `yaml:"safes,omitempty"`
+	MaxCalldata uint32           `yaml:"max_calldata,omitempty"`
+}
+
+type fees struct {
+	PerTransaction word `yaml:"per_transaction"`
+	PerPeriod      word `yaml:"per_period"`
+	DataPerByte    word `yaml:"data_per_byte,omitempty"`
+}
+
+type token struct {
+	Contract word    `yaml:"contract"`
+	Decimals *uint32 `yaml:"decimals"`
+}
+
+type limit struct {
+	Asset          word         `yaml:"asset"`
+	To             destinations `yaml:"to"`
+	PerTransaction word         `yaml:"per_transaction,omitempty"`
+	PerPeriod      word         `yaml:"per_period,omitempty"`
+	ApprovalAfter  word         `yaml:"approval_after,omitempty"`
+	ConfirmedBy    word         `yaml:"confirmed_by,omitempty"`
+}
+
+type call struct {
+	Contract word `yaml:"contract"`
+	Method   word `yaml:"method"`
+	Approval bool `yaml:"approval,omitempty"`
+}
+
+type typedData struct {
+	Contract word `yaml:"contract"`
+	Type     word `yaml:"type"`
+	Approval bool `yaml:"approval,omitempty"`
+}
+
+// word is a value as it is written, so that an amount or an address without quotes never passes through a number. It cannot be empty:
+// a template's variable that is not set would otherwise remove a limit.
+type word string
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (w *word) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.ScalarNode || strings.TrimSpace(n.Value) == "" {
+		return fmt.Errorf("line %d: a value is empty, or is not a single one; write it, or remove the field", n.Line)
+	}
+	*w = word(n.Value)
+	return nil
+}
+
+// destinations is a list of addresses, one address, or the name of a group.
+type destinations []word
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (d *destinations) UnmarshalYAML(n *yaml.Node) error {
+	items := []*yaml.Node{n}
+	if n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	*d = make(destinations, len(items))
+	for i, item := range items {
+		if item.Alias != nil {
+			item = item.Alias
+		}
+		if err := (*d)[i].UnmarshalYAML(item); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MarshalYAML implements yaml.Marshaler, whose result can be of any type.
+func (d destinations) MarshalYAML() (any, error) {
+	if len(d) == 1 && (d[0] == fsm.ToAny || d[0] == fsm.ToOwn) {
+		return d[0], nil
+	}
+	return []word(d), nil
+}
+
+func readRules(e *cli.Env, path string) (*vaultpb.WalletRules, error) {
+	file, err := e.ReadInput(path, maxRulesFile, "a wallet's rules in YAML")
+	if err != nil {
+		return nil, err
+	}
+	rules, err := parseRules(file)
+	if err != nil {
+		return nil, cli.BadArgument(path+": "+cli.OneLine(err.Error()), "conclave help hot-wallet")
+	}
+	return rules, nil
+}
+
+func parseRules(file []byte) (*vaultpb.WalletRules, error) {
+	var f rulesFile
+	if err := yamlfile.Decode(file, &f, yamlfile.Options{}); err != nil {
+		return nil, err
+	}
+	if f.Period == 0 {
+		return nil, errors.New("period is missing: write the length of the window, such as period: 24h")
+	}
+	rules := &vaultpb.WalletRules{Period: durationpb.New(f.Period), Rescue: string(f.Rescue), Addresses: f.Addresses, Messages: f.Messages}
+	if a := f.Approvers; a != nil {
+		if a.Count == 0 {
+			return nil, errors.New("approvers needs a count of at least 1")
+		}
+		rules.Approvers = &vaultpb.WalletApprovers{Group: string(a.Group), Count: a.Count}
+	}
+	for _, c := range f.Chains {
+		chain, err := c.toPB()
+		if err != nil {
+			return nil, err
+		}
+		rules.Chains = append(rules.Chains, chain)
+	}
+	return rules, nil
+}
+
+func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
+	chain := &vaultpb.ChainRules{
+		ChainId: c.ChainID, Native: string(c.Native), Safes: c.Safes, MaxCalldata: c.MaxCalldata,
+		Fees: &vaultpb.FeeRules{
+			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
+		},
+	}
+	for _, symbol := range slices.Sorted(maps.Keys(c.Tokens)) {
+		t := c.Tokens[symbol]
+		if t.Decimals == nil {
+			return nil, fmt.Errorf("token %.20s needs its decimals", symbol)
+		}
+		chain.Tokens = append(chain.Tokens, &vaultpb.WalletToken{Symbol: symbol, Contract: string(t.Contract), Decimals: *t.Decimals})
+	}
+	for _, l := range c.Limits {
+		chain.Limits = append(chain.Limits, &vaultpb.WalletLimit{
+			Asset: string(l.Asset), To: converted[string](l.To), PerTransaction: string(l.PerTransaction), PerPeriod: string(l.PerPeriod),
+			ApprovalAfter: string(l.ApprovalAfter), ConfirmedBy: string(l.ConfirmedBy),
+		})
+	}
+	for _, r := range c.Calls {
+		chain.Calls = append(chain.Calls, &vaultpb.CallRule{Contract: string(r.Contract), Method: string(r.Method), Approval: r.Approval})
+	}
+	for _, r := range c.TypedData {
+		chain.TypedData = append(chain.TypedData, &vaultpb.TypedDataRule{Contract: string(r.Contract), Type: string(r.Type), Approval: r.Approval})
+	}
+	return chain, nil
+}
+
+func converted[To, From ~string](all []From) []To {
+	out := make([]To, len(all))
+	for i, one := range all {
+		out[i] = To(one)
+	}
+	return out
+}
+
+// formatRules is the inverse of parseRules.
+func formatRules(r *vaultpb.WalletRules) (string, error) {
+	f := rulesFile{Period: r.GetPeriod().AsDuration(), Rescue: word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
+	if a := r.GetApprovers(); a != nil {
+		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount()}
+	}
+	for _, c := range r.GetChains() {
+		f.Chains = append(f.Chains, chainOf(c))
+	}
+	var b strings.Builder
+	out := yaml.NewEncoder(&b)
+	out.SetIndent(2)
+	err := errors.Join(out.Encode(f), out.Close())
+	return b.String(), err
+}
+
+func chainOf(c *vaultpb.ChainRules) chainRules {
+	f := c.GetFees()
+	chain := chainRules{
+		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(), Tokens: map[string]token{},
+		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())},
+	}
+	for _, t := range c.GetTokens() {
+		chain.Tokens[t.GetSymbol()] = token{word(t.GetContract()), new(t.GetDecimals())}
+	}
+	for _, l := range c.GetLimits() {
+		chain.Limits = append(chain.Limits, limit{
+			Asset: word(l.GetAsset()), To: converted[word](l.GetTo()), PerTransaction: word(l.GetPerTransaction()),
+			PerPeriod: word(l.GetPerPeriod()), ApprovalAfter: word(l.GetApprovalAfter()), ConfirmedBy: word(l.GetConfirmedBy()),
+		})
+	}
+	for _, r := range c.GetCalls() {
+		chain.Calls = append(chain.Calls, call{word(r.GetContract()), word(r.GetMethod()), r.GetApproval()})
+	}
+	for _, r := range c.GetTypedData() {
+		chain.TypedData = append(chain.TypedData, typedData{word(r.GetContract()), word(r.GetType()), r.GetApproval()})
+	}
+	return chain
+}
