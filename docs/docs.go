@@ -25,7 +25,7 @@ var Contents = []Section{
 	}},
 	{"Guides: integrations", "guides", []string{
 		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",
-		"jwt", "sign-release", "cosign", "sign-deb", "sign-code",
+		"jwt", "sign-release", "cosign", "sign-deb", "sign-code", "wallet-clients",
 	}},
 	{"Guides: access and approvals", "guides", []string{
 		"onboarding", "certificates", "tokens", "login", "company-identities", "four-eyes", "from-vault",
@@ -43,7 +43,7 @@ var Contents = []Section{
 		"devices", "sealed-keystore", "pins", "at-rest",
 	}},
 	{"Operations: backup and upgrades", "operations", []string{
-		"backup", "archive", "upgrade", "migrate",
+		"backup", "wallet-recovery", "archive", "upgrade", "migrate",
 	}},
 	{"Operations: monitoring", "operations", []string{
 		"monitoring", "alerts",

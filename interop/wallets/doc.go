@@ -3,6 +3,6 @@
 // It is a module of its own, because go-ethereum is LGPL and has many dependencies. No test contacts a real chain: geth's simulated
 // one runs inside the test and opens no port, and Electrum runs with --offline.
 //
-//	./scripts/test.sh geth electrum
+//	./scripts/test.sh wallets
 //	go test -C interop/wallets -fuzz FuzzTypedDataAgreesWithGeth
 package wallets

@@ -24,7 +24,7 @@ declare -A what=(
   [portable]="the program without cgo, and the erasing of temporaries"
   [race]="the packages with the race detector; the tests of fsm reach 95 % of it"
   [soaks]="tokens with thousands of open keys leak nothing"
-  [modules]="the go.mod files of interop and conclave-acme are tidy; the tests of conclave-acme"
+  [modules]="the go.mod files of interop, its wallets and conclave-acme are tidy; the tests of conclave-acme"
 )
 
 # These parts only compute, and have no deadlines in real time. They can run at the lowest priority beside parts that mostly wait.
@@ -229,6 +229,7 @@ part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 # Each product's part vets its own package in interop: vetting all of them would compile every product.
 part_modules() {
   go mod tidy -C interop -diff
+  go mod tidy -C interop/wallets -diff
   cd cmd/conclave-acme
   go mod tidy -diff
   go vet .

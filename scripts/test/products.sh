@@ -99,6 +99,9 @@ product hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit 
 product ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" only=all \
   package=interop/vault tests="TestAnsible" pages="vault-api" covers="$transit" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
+product wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" only=all \
+  package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
+  covers="vault/wallet/ transport/ethereum/ hsm/k256/ cmd/internal/commands/wallet/ cmd/internal/recovery/wallets"
 product radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" only=all \
   package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
