@@ -45,6 +45,10 @@ func (ws Wallets) decide(c *SignTransfer, op Action) (d decision, err error) {
 		return d, err
 	}
 	d.prepare()
+	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
+		return d, refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
+			c.Name, clip(by.Reason))
+	}
 	if p := ws.state.Permit(op, d.key, d.key.PrimaryVersion(), ""); !p.Allowed {
 		return d, refuse(p.Code, "wallet %s: %s", c.Name, p.Message)
 	}
