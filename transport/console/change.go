@@ -72,6 +72,8 @@ func (v *visit) checkRotation(o *offer, k *vaultpb.Key) error {
 		o.Refused = strings.Join(reply.GetReasons(), "; ")
 	case slices.Contains(o.Needs, "a second factor"):
 		o.Refused = "its class needs a second factor: " + fsm.ShowFactor
+	case k.GetWallet() != "":
+		o.Refused = "it is a wallet, and never rotates"
 	case k.GetPublicOnly():
 		o.Refused = "only its public key is here, so its holder rotates it: conclave key rotate " + k.GetName() + " --public-file FILE"
 	case k.GetState() == "suspended":

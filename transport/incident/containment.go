@@ -28,9 +28,9 @@ func Record(key *vaultpb.Key) *vaultpb.IncidentStep {
 	return step("record", unrecorded, "conclave key revoke "+key.GetName()+" --reason key-compromise")
 }
 
-// Rotate is the third step. It is nil if the cluster has only the public key.
+// Rotate is the third step. It is nil if the cluster has only the public key, and for a wallet.
 func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
-	if key.GetPublicOnly() {
+	if key.GetPublicOnly() || key.GetWallet() != "" {
 		return nil
 	}
 	return step("rotate", true, "conclave key rotate "+key.GetName())

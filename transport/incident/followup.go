@@ -35,6 +35,11 @@ type inquiry struct {
 func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 	in := &inquiry{Analyst: a, key: key}
 	name, algorithm := key.GetName(), hsm.Algorithm(key.GetAlgorithm())
+	if key.GetWallet() != "" {
+		in.yours("rescue", "pay everything to its rescue address, with its approvers: conclave wallet sign "+name)
+		in.yours("reconcile", "conclave wallet history "+name)
+		return in.Findings
+	}
 	if algorithm.Family() == hsm.FamilySign && key.GetIssues() != string(fsm.IssuesX509) {
 		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
 		in.noteTrust(ctx)

@@ -110,7 +110,7 @@ func (c *catalog) read(ctx context.Context) (reading, error) {
 // A suspended one stays, so that who uses it is told why it does not sign.
 func offered(k *vaultpb.Key) (all []*vaultpb.KeyVersion) {
 	for _, v := range k.GetVersions() {
-		if !k.GetPublicOnly() && k.GetIssues() == "" && (v.GetState() == "active" || v.GetState() == "suspended") {
+		if !k.GetPublicOnly() && k.GetIssues() == "" && k.GetWallet() == "" && (v.GetState() == "active" || v.GetState() == "suspended") {
 			all = append(all, v)
 		}
 	}

@@ -37,6 +37,9 @@ var managesIssuers = []fsm.Action{
 	fsm.ActionOf(fsm.SetIssuer{}), fsm.ActionOf(fsm.SetTemplate{}), fsm.ActionOf(fsm.DeleteTemplate{}), fsm.ActionOf(fsm.RevokeIssued{}),
 }
 
+// managesWallets is done only to wallets.
+var managesWallets = []fsm.Action{fsm.ActionOf(fsm.SetWalletRules{}), fsm.ActionOf(fsm.ReleaseWallet{})}
+
 func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).Family() }
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
@@ -46,6 +49,8 @@ func operations(k *vaultpb.Key) keyops.Set { return keyops.Of(k.GetAlgorithm(), 
 // fits reports whether an action can be done with a key. Of an algorithm that this program does not know, every use may.
 func fits(d *fsm.Deed, k *vaultpb.Key) bool {
 	switch {
+	case slices.Contains(managesWallets, d.Action):
+		return k.GetWallet() != ""
 	case !isUse(d):
 		return !slices.Contains(notOnAKey, d.Action) && (k.GetIssues() != "" || !slices.Contains(managesIssuers, d.Action))
 	case family(k) == hsm.FamilyUnknown:

@@ -186,6 +186,8 @@ func (p *planner) plan(ctx context.Context, k *vaultpb.Key) (move, error) {
 		m.Obstacles = append(m.Obstacles, "it is the cluster's own, and this release has no successor for it")
 	case k.GetPublicOnly():
 		m.Obstacles = append(m.Obstacles, "the private half is somebody else's: ask them for a new public key")
+	case k.GetWallet() != "":
+		m.Obstacles = append(m.Obstacles, "it is a wallet, whose chain accepts no other algorithm")
 	case k.GetIssues() != "":
 		m.Obstacles = append(m.Obstacles, "it issues for others, and this release has no post-quantum authority; for another algorithm make a new one: conclave ca create")
 	case m.Successor == "":

@@ -184,6 +184,8 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 	reply, err := a.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name})
 	have, want := specOf(reply.GetKey()), &s.want
 	switch {
+	case kind.Of(err) == kind.NotFound && want.Wallet != "":
+		return conflict("it is a wallet, and needs rules: run conclave wallet create first")
 	case kind.Of(err) == kind.NotFound && want.Imported:
 		return conflict("it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
@@ -194,6 +196,8 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return conflict("it is destroyed, and names are never reused: remove it from the file")
 	case want.Algorithm != have.Algorithm:
 		return conflict("it is a key for " + have.Algorithm + ", and that cannot change: give the new key another name")
+	case want.Wallet != "" && want.Wallet != have.Wallet:
+		return conflict("it is not a wallet for " + want.Wallet + ", and that cannot change: give the new wallet another name")
 	case want.Issues != "" && want.Issues != have.Issues:
 		return conflict("it was not made to issue " + want.Issues + ", and that cannot change: give the new key another name")
 	case differs(have.Exportable, want.Exportable) && *want.Exportable:

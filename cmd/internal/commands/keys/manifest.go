@@ -31,6 +31,7 @@ type keySpec struct {
 	Algorithm   string            `json:"algorithm" yaml:"algorithm"`
 	Imported    bool              `json:"imported,omitzero" yaml:"imported"` // apply must not generate a key in its place
 	Issues      string            `json:"issues,omitzero" yaml:"issues"`
+	Wallet      string            `json:"wallet,omitzero" yaml:"wallet"` // apply must not generate a key without rules in its place
 	Class       *string           `json:"class" yaml:"class"`
 	Users       []string          `json:"users" yaml:"users"`
 	Labels      map[string]string `json:"labels" yaml:"labels"` // without users
@@ -68,7 +69,7 @@ func (s *specSpan) UnmarshalYAML(n *yaml.Node) error {
 func specOf(k *vaultpb.Key) keySpec {
 	s := keySpec{
 		Name: k.GetName(), Algorithm: k.GetAlgorithm(), Issues: k.GetIssues(), Class: new(k.GetClass()), Users: append([]string{}, cli.UsersOf(k)...), Labels: labelMap(k.GetLabels()),
-		Description: new(k.GetDescription()), Purpose: new(k.GetPurpose()), Links: []string{},
+		Description: new(k.GetDescription()), Purpose: new(k.GetPurpose()), Links: []string{}, Wallet: k.GetWallet(),
 		RotateEvery: new(specSpan(k.GetRotateEvery().AsDuration())), Exportable: new(k.GetExportable() == "yes"),
 		Imported: k.GetPublicOnly() || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" }),
 	}

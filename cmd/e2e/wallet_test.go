@@ -1,0 +1,51 @@
+package e2e_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+)
+
+// TestHotWallet runs the guide's examples.
+func TestHotWallet(t *testing.T) {
+	t.Parallel()
+	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "hot-wallet.md")
+	admin := p.who("")
+	p.write("rules.yaml", b.Take("yaml"))
+	p.write("btc.yaml", b.Take("yaml"))
+	for _, name := range []string{"pay", "theft", "large", "rescue"} {
+		p.write(name+".json", b.Take("json"))
+	}
+
+	p.sees(b, "wallet create", `^address +0x[0-9a-fA-F]{40}$`, `is in no backup yet`)
+	if p.sees(b, "wallet address", `^0x[0-9a-fA-F]{40}$`); p.last.errors != "" {
+		t.Errorf("after a backup: %s", p.last)
+	}
+	p.sees(b, "wallet check", `^decision +allowed$`, `^pays +4 ETH to 0x1111`)
+	p.sees(b, "wallet sign", `^0x02f8[0-9a-f]+$`)
+	p.sees(b, "wallet show", `^1 +ETH +4 +16 +6 +any$`, `^1 +ETH +0.00063 +0.99937 +- +fees$`)
+
+	p.sees(b, "wallet sign", `no limit allows USDC to 0x6666`)
+	p.sees(b, "sign", `the key is a wallet`)
+	eventually(t, 30*time.Second, "the usage logs have the refusal", func() error {
+		return admin.run(t, "usage", "list", "--key", "treasury/hot", "-o", "json").has("no limit allows USDC")
+	})
+
+	p.sees(b, "wallet sign", `above 10 ETH`, `needs 2 of @treasury`)
+	p.sees(b, "request show", `^ +chain: 1$`, `^ +sender: 0x`, `^ +pays: 7 ETH to 0x3333`, `^ +fee at most: 0.02 ETH$`)
+	p.sees(b, "wallet sign", `^0x02f8`)
+	p.sees(b, "wallet history", `4 ETH to 0x1111`, `7 ETH to 0x3333`)
+
+	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
+	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +0 +any$`)
+	p.sees(b, "wallet set-rules", `the limit for ETH to any allows more`)
+
+	p.sees(b, "wallet address", `^bc1q`)
+	p.sees(b, "wallet address", `^wpkh\(.*/0/\*\)#`, `^wpkh\(.*/1/\*\)#`)
+
+	p.sees(b, "wallet sign", `this rescues its funds`)
+	p.sees(b, "wallet sign", `^0x02f8`)
+	p.sees(b, "key destroy", `confirms that it is empty`)
+}
