@@ -21,6 +21,9 @@ func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	if !k.Issues.permits(op).Allowed {
 		k.Issues = IssuesX509
 	}
+	if !k.Wallet.permits(op).Allowed {
+		k.Wallet = Ethereum
+	}
 	return PermitFor(op, c, &k, v, reason)
 }
 

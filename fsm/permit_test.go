@@ -19,6 +19,8 @@ certify          s       s          y      s         s           s           s  
 issue            s       s          y      s         s           s           s                 s          s         s
 issue-ca         s       s          y      s         s           s           s                 s          s         s
 sign-status      s       s          y      s         s           s           s                 s          s         s
+sign-transfer    s       s          y      s         s           s           s                 s          s         s
+sign-rescue      s       s          s      s         y           y           s                 s          s         s
 mac              s       s          y      s         s           s           s                 s          s         s
 datakey          s       s          y      s         s           s           s                 s          s         s
 derive           s       s          y      s         s           s           s                 s          s         s

@@ -195,8 +195,7 @@ func (d *decision) byLimits() error {
 			exhausted = cmp.Or(exhausted, refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
 				d.Name, a.format(own[id]), what, decimalOf(spent, a.Decimals), l.PerPeriod, d.wallet.Rules.Period))
 		}
-		// A fee bump adds nothing that these rules have not allowed already, whatever was spent since.
-		if allowed := d.known != nil && d.known.Rules == d.wallet.Revision; !allowed && l.ApprovalAfter.exceededBy(total, a.Decimals) {
+		if !d.bumpsUnapproved() && l.ApprovalAfter.exceededBy(total, a.Decimals) {
 			d.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", what, l.ApprovalAfter, l.Asset, d.wallet.Rules.Period))
 		}
 		return total
@@ -210,6 +209,12 @@ func (d *decision) byLimits() error {
 		d.limits = append(d.limits, d.chain.use(nil, check(l, d.wallet.total(d.chain.ChainID, nil), "in fees")))
 	}
 	return cmp.Or(err, exhausted)
+}
+
+// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs
+// none either, whatever was spent since.
+func (d *decision) bumpsUnapproved() bool {
+	return d.known != nil && d.known.Rules == d.wallet.Revision && (d.known.Approval == nil || !d.known.Approval.Wallet)
 }
 
 // touchedLimits lists the limits that the payments count against.

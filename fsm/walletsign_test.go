@@ -198,7 +198,7 @@ func TestOwnAddressesHaveTheirOwnLimit(t *testing.T) {
 	sweep.Address = 9
 	x.signs(sweep, ether(1, "5", cold))
 	x.hasSpent("5 100 0.002")
-	sweep.Consumes = []string{"another sender"}
+	sweep.Consumes = []string{"another-sender"}
 	x.expect(sweep, fsm.CodeBudget, "to its own addresses")
 }
 

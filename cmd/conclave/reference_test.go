@@ -185,6 +185,11 @@ func limitPage(p *page) {
 	section("Certificate authorities",
 		"lifetime of a CA certificate", period(fsm.MaxAuthorityLife), "certificates in a chain", count(fsm.MaxChain),
 		"names in one certificate", count(fsm.MaxNames))
+	section("Wallets",
+		"wallets", count(fsm.MaxWallets), "period of a wallet's limits", period(fsm.MaxWalletPeriod),
+		"transactions of one wallet within its period", count(fsm.MaxSpends), "transactions of all wallets within theirs", count(fsm.MaxAllSpends),
+		"open allowances of one wallet", count(fsm.MaxAllowances), "payments in one transaction", count(fsm.MaxPayments),
+		"data of a contract call, or a plain message", size(fsm.MaxCalldata))
 	section("Cluster",
 		"nodes", count(fsm.MaxNodes), "custodians", count(fsm.MaxCustodians), "unused join tokens", count(fsm.MaxJoinTokens),
 		"lifetime of a join token", period(fsm.MaxJoinTokenLife), "duration of a ceremony", period(fsm.MaxCeremonyLife))

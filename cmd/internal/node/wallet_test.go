@@ -160,7 +160,7 @@ func TestARestoredWalletIsHeld(t *testing.T) {
 
 func TestANodesOwnBackupEndsAWalletsWarning(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.backups = map[fsm.NodeID]config.Backup{"n1": {Dir: t.TempDir(), Every: time.Hour, Keep: 2}}
+		w.backups = map[fsm.NodeID]config.Backup{"n1": {Directory: t.TempDir(), Every: time.Hour, Keep: 2}}
 		first := w.unsealed(1)
 		time.Sleep(10 * time.Minute) // its first backup is too early
 		w.createWallet(first, "hot", 10)
