@@ -16,7 +16,6 @@ type cluster struct {
 }
 
 func start(t *testing.T, args ...string) cluster {
-	t.Parallel()
 	c := cluster{rig.Start(t, args...), t}
 	c.Run(t, "conclave token create --name payouts --ttl 1h --out payouts.token")
 	return c

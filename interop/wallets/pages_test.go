@@ -16,6 +16,29 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
+// finalise does what Electrum's window does with a PSBT. Its command line cannot finalise with a wallet that has no keys.
+const finalise = `
+from electrum import util
+from electrum.simple_config import SimpleConfig
+from electrum.storage import WalletStorage
+from electrum.transaction import tx_from_any
+from electrum.wallet import Wallet
+from electrum.wallet_db import WalletDB
+
+loop, stop, thread = util.create_and_start_event_loop()
+try:
+    storage = WalletStorage("watching")
+    wallet = Wallet(WalletDB(storage.read(), manual_upgrades=False), storage, config=SimpleConfig({"offline": True}))
+    assert wallet.is_watching_only()
+    tx = tx_from_any(open("signed.psbt").read())
+    tx.add_info_from_wallet(wallet)
+    assert tx.is_complete()
+    print(tx.serialize())
+finally:
+    loop.call_soon_threadsafe(stop.set_result, 1)
+    thread.join()
+`
+
 func TestThePageOnWalletClients(t *testing.T) {
 	c := start(t, "--nodes", "1")
 	c.create("create treasury/hot --chain ethereum --hd", ethereumRules)
@@ -28,7 +51,9 @@ func TestThePageOnWalletClients(t *testing.T) {
 	page.Next("restore")
 	previous := funding(c.address("treasury/btc", "0/0"), c.address("treasury/btc", "0/7"))
 	c.Run(t, "electrum addtransaction --offline -w watching "+inHex(previous))
-	tx := fromHex(strings.TrimSpace(page.Next("payto")))
+	page.Next("payto")
+	c.write("finalise.py", finalise)
+	tx := fromHex(c.line("/usr/bin/python3 finalise.py"))
 	if verify(t, tx, previous); len(tx.TxIn) != 2 || len(tx.TxOut) != 2 {
 		t.Errorf("Electrum finalised %s", inHex(tx))
 	}
