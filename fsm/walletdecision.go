@@ -45,6 +45,9 @@ func (ws Wallets) decide(c *SignTransfer, op Action) (d decision, err error) {
 		return d, err
 	}
 	d.prepare()
+	if len(c.Transfer.Payments) > 1 && len(d.detail()) > maxRestriction {
+		return d, invalid("the transaction's payments do not fit into one event of the lifecycle log: split it into several")
+	}
 	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
 		return d, refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
 			c.Name, clip(by.Reason))

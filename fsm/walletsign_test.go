@@ -39,6 +39,7 @@ func TestWhatRulesDoNotAllowIsRefused(t *testing.T) {
 		"transfer is malformed":    other(func(c *fsm.SignTransfer) { c.Transfer.Payments[0].Amount = "-1" }),
 		"Unix seconds":             other(func(c *fsm.SignTransfer) { c.Confirmation.IssuedAt = 1 << 60 }),
 		"withdrawal id":            other(func(c *fsm.SignTransfer) { c.Transfer.Withdrawal = "a\npay b" }),
+		"do not fit":               transaction(0, slices.Repeat([]fsm.Payment{{Token: cold, To: shop, Amount: wei("1000")}}, 500)...),
 		"501 payments":             transaction(0, make([]fsm.Payment, 501)...),
 		"the data has":             other(func(c *fsm.SignTransfer) { c.Transfer.Data = make([]byte, 20_000) }),
 		"bytes of text":            other(func(c *fsm.SignTransfer) { c.Transfer.Details = []string{strings.Repeat("a", 30_000)} }),

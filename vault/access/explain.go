@@ -117,6 +117,10 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 	switch k := q.On.Key; {
 	case k != nil:
 		class = s.Classes().Record(k.Class)
+		if k.Wallet != "" && d.Action == fsm.OpSign { // the name by which grants know both
+			d = k.SignsBy().Deed()
+			e.Reasons = append(e.Reasons, "the key is a wallet, and signs only what its rules allow: see conclave wallet check")
+		}
 		if p := s.Permit(d.Action, k, k.PrimaryVersion(), ""); d.Uses() && !p.Allowed {
 			e.refuse(p.Message)
 			return e
