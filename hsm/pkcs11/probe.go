@@ -205,6 +205,9 @@ func (s *session) probeAlgorithm(ctx context.Context, id hsm.Algorithm) (row hsm
 	a, err := lookup(id)
 	if err != nil {
 		row.Missing = "this release has no PKCS#11 mechanism for it"
+		if id == hsm.BIP32Secp256k1 {
+			row.Missing = "HD and Taproot wallets need a soft token on every node"
+		}
 		return row
 	}
 	k, err := s.probeKey(ctx, a)

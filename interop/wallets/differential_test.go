@@ -208,7 +208,7 @@ func typedDataAgrees(t *rapid.T) {
 		t.Fatalf("geth refuses %s: %v", text, err)
 	}
 	delete(declared, "EIP712Domain")
-	for _, text := range [][]byte{text, must(json.Marshal(document))} {
+	for _, text := range [][]byte{text, must(json.Marshal(theirs)), must(json.Marshal(document))} {
 		ours, err := ethereum.ParseTypedData(text)
 		if err != nil && strings.Contains(err.Error(), "at most 8192 values") {
 			t.Skip()

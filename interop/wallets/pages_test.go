@@ -51,14 +51,16 @@ func TestThePageOnWalletClients(t *testing.T) {
 	page.Next("restore")
 	previous := funding(c.address("treasury/btc", "0/0"), c.address("treasury/btc", "0/7"))
 	c.Run(t, "electrum addtransaction --offline -w watching "+inHex(previous))
+	c.Run(t, "electrum payto --offline -w watching "+c.address("treasury/btc", "0/7")+" 0.1 --fee 0.0001 --unsigned > own.psbt")
+	if said := c.Refuses(t, "conclave wallet sign treasury/btc --psbt own.psbt"); !strings.Contains(said, "own addresses") {
+		t.Errorf("a sweep without a limit for it: %s", said)
+	}
 	page.Next("payto")
 	c.write("finalise.py", finalise)
 	tx := fromHex(c.line("/usr/bin/python3 finalise.py"))
 	if verify(t, tx, previous); len(tx.TxIn) != 2 || len(tx.TxOut) != 2 {
 		t.Errorf("Electrum finalised %s", inHex(tx))
 	}
-	c.Run(t, "electrum payto --offline -w watching "+c.address("treasury/btc", "0/7")+" 0.1 --fee 0.0001 --unsigned > own.psbt")
-	c.Refuses(t, "conclave wallet sign treasury/btc --psbt own.psbt") // no rule lists that address
 }
 
 // recovered is a wallet in the file of conclave wallet recover.

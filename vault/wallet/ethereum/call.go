@@ -158,7 +158,7 @@ func (a *arguments) bytes(i int) []byte {
 	return nil
 }
 
-// String describes the call in one line, in the smallest units. Data that is not decoded is identified by its hash.
+// String describes the call in one line, in the smallest units.
 func (c Call) String() string {
 	var text string
 	switch c.Kind {
@@ -175,12 +175,20 @@ func (c Call) String() string {
 	case SafeCall:
 		text = c.Safe.String()
 	case ContractCall:
-		text = fmt.Sprintf("call %s of %s with %d bytes of data (keccak256 0x%x)", c.Method, c.To, len(c.Data), keccak(c.Data))
+		text = fmt.Sprintf("call %s of %s with %s", c.Method, c.To, describeData(c.Data))
 	case Creation:
-		text = fmt.Sprintf("create a contract from %d bytes of code (keccak256 0x%x)", len(c.Data), keccak(c.Data))
+		text = "create a contract from " + describeData(c.Data)
 	}
 	if c.Value != nil && c.Value.Sign() != 0 {
 		text += fmt.Sprintf(", paying it %s wei", c.Value)
 	}
 	return text
+}
+
+// describeData shows a few arguments, such as the new owner of a Safe, and identifies longer data by its hash.
+func describeData(data []byte) string {
+	if len(data) <= selectorSize+4*wordSize {
+		return fmt.Sprintf("%d bytes of data (0x%x)", len(data), data)
+	}
+	return fmt.Sprintf("%d bytes of data (keccak256 0x%x)", len(data), keccak(data))
 }

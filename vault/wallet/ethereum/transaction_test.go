@@ -167,7 +167,8 @@ var calls = map[string]string{
 	calling(token, "095ea7b3"+words(bob, "0")):                 "allow " + bob + " to spend 0 units of token " + token,
 	calling(token, "39509351"+words(bob, "2")):                 "allow " + bob + " to spend 2 more units",
 	calling(token, "23b872dd"+words(safe, bob, "2")):           "send 2 units of token " + token + " from " + safe + " to " + bob,
-	calling(bob, "d0e3"):                                       "call 0xd0e3 of " + bob + " with 2 bytes",
+	calling(bob, "d0e3"):                                       "call 0xd0e3 of " + bob + " with 2 bytes of data (0xd0e3)",
+	calling(bob, strings.Repeat("00", 133)):                    "call 0x00000000 of " + bob + " with 133 bytes of data (keccak256 0x",
 	replaced(calling(bob, "6000"), `"`+bob+`"`, "null"):        "create a contract from 2 bytes",
 	calling(safe, exec(safe, "694e80c3"+words("1"), "0", "0")): "have Safe " + safe + " change its own owners",
 	calling(safe, exec(token, "a9059cbb"+words(bob, "3"), "0", "0")): "have Safe " + safe + " [send 3 units of token " + token +

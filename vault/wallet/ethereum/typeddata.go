@@ -87,6 +87,11 @@ func (d *TypedData) readDomain(types structs, domain value) (separator [32]byte,
 			return separator, invalid("types."+domainType, "EIP-712 defines no member %s %s", m.kind, m.name)
 		}
 	}
+	for _, m := range domainMembers { // go-ethereum writes the members that a domain lacks as empty strings
+		if v := domain.get(m.name); (!v.given() || v.token == "") && !slices.Contains(types[domainType], m) {
+			delete(domain.members, m.name)
+		}
+	}
 	if d.ChainID, err = domain.get("chainId").chainID(); err != nil {
 		return separator, err
 	}

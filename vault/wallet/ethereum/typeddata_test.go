@@ -39,7 +39,9 @@ func TestTheDigestOfAMail(t *testing.T) {
 		"to":{"name":"Bob","wallet":"0x`+strings.Repeat("b", 40)+`"},"contents":"Hello, Bob!"}`,
 		"Mail: Person from, Person to, string contents", "Person: string name, address wallet")
 	text = replaced(text, token+`"`, "0x"+strings.Repeat("c", 40)+`","name":"Ether Mail","version":"1"`)
-	for _, form := range []string{text, strconv.Quote(text)} {
+	declared := replaced(text, `"types":{`, `"types":{"EIP712Domain":[{"name":"name","type":"string"},{"name":"version","type":"string"},
+		{"name":"chainId","type":"uint256"},{"name":"verifyingContract","type":"address"}],`)
+	for _, form := range []string{text, strconv.Quote(text), replaced(declared, `"domain":{`, `"domain":{"salt":"",`)} {
 		d := must(ethereum.ParseTypedData([]byte(form)))
 		if got := hex.EncodeToString(d.Digest[:]); got != "be609aee343fb3c4b28e1df9e632fca64fcfaede20f02e86244efddf30957bd2" {
 			t.Errorf("the digest is %s", got)
