@@ -20,6 +20,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
+	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 
 // TestTheReferenceIsCurrent compares the generated part of each page with the code. UPDATE=1 rewrites it.
@@ -189,7 +191,8 @@ func limitPage(p *page) {
 		"wallets", count(fsm.MaxWallets), "period of a wallet's limits", period(fsm.MaxWalletPeriod),
 		"transactions of one wallet within its period", count(fsm.MaxSpends), "transactions of all wallets within theirs", count(fsm.MaxAllSpends),
 		"open allowances of one wallet", count(fsm.MaxAllowances), "payments in one transaction", count(fsm.MaxPayments),
-		"data of a contract call, or a plain message", size(fsm.MaxCalldata))
+		"data of a contract call, or a plain message", size(fsm.MaxCalldata), "Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
+		"PSBT", size(bitcoin.MaxPSBT), "inputs of a PSBT", count(bitcoin.MaxInputs), "outputs of a PSBT", count(bitcoin.MaxOutputs))
 	section("Cluster",
 		"nodes", count(fsm.MaxNodes), "custodians", count(fsm.MaxCustodians), "unused join tokens", count(fsm.MaxJoinTokens),
 		"lifetime of a join token", period(fsm.MaxJoinTokenLife), "duration of a ceremony", period(fsm.MaxCeremonyLife))

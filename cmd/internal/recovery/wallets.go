@@ -113,7 +113,8 @@ func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths
 	key, _ := state.Key(name)
 	wallet := state.Wallets().Of(name)
 	if wallet == nil || len(key.Versions) == 0 || len(key.Versions[0].Blob) == 0 {
-		return walletSecrets{}, kind.New(kind.NotFound, fmt.Sprintf("the backup has no wallet %q, or its key was already destroyed", name), nil)
+		return walletSecrets{}, kind.New(kind.NotFound, fmt.Sprintf("the backup has no wallet %q, or its key was already destroyed", name),
+			map[string]string{kind.MetaTry: "the same answers without this name, or a new request"})
 	}
 	version := key.Versions[0] // a wallet never rotates
 	private, err := unwrapWallet(state, master, guard.Wrapped(state.ClusterID(), key, version))
