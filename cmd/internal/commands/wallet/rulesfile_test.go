@@ -46,7 +46,7 @@ func TestMistakesInARulesFile(t *testing.T) {
 		{"period: 7d", "period: 7", "line 2"},
 		{"count: 2", "count: 0", "count of at least 1"},
 		{", decimals: 0", "", "needs its decimals"},
-		{"approval_after: 0", `approval_after: ""`, "line 14: a value is empty"},
+		{"approval_after: 0", `approval_after: ""`, "line 13: a value is empty"},
 		{"approval_after: 0", "approval_after: ", "no value for approval_after"},
 		{"approval_after: 0", "approve_after: 0", "field approve_after not found"},
 		{"approval_after: 0", "per_period: 0", "already defined"},
