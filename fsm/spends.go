@@ -165,34 +165,40 @@ func (p *spend) id() string { return inWallet(p.Wallet, fmt.Sprintf("%016x", p.I
 
 func (p *spend) end(w *Wallet) Time { return p.Signings[0].At.Add(w.Rules.Period) }
 
-// index adds the spend to what the state derives.
-func (p *spend) index(s *State, w *Wallet) {
-	for id, n := range p.charges(w) {
-		s.windows.add(id, n)
-	}
+// link makes the spend known by what it consumes and by when it expires. Unlink is the inverse, with the same wallet record.
+func (p *spend) link(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
 		s.windows.consumed.Set(inWallet(p.Wallet, c), p)
 	}
-	s.windows.add(inWallet(p.Wallet, spendCount), big.NewInt(1))
 	s.windows.ends.Set(endID(p.end(w), p.id()), expiring{p.end(w), p})
+}
+
+func (p *spend) unlink(s *State, w *Wallet) {
+	for _, c := range p.Consumes {
+		s.windows.consumed.Delete(inWallet(p.Wallet, c))
+	}
+	s.windows.ends.Delete(endID(p.end(w), p.id()))
+}
+
+// count adds the spend to the totals (1), or takes it off them (-1).
+func (p *spend) count(s *State, w *Wallet, by int64) {
+	sign := big.NewInt(by)
+	for id, n := range p.charges(w) {
+		s.windows.add(id, n.Mul(n, sign))
+	}
+	s.windows.add(inWallet(p.Wallet, spendCount), sign)
 }
 
 func (p *spend) put(s *State, w *Wallet) {
 	s.spends.Set(p.id(), p)
-	p.index(s, w)
+	p.link(s, w)
+	p.count(s, w, 1)
 }
 
-// remove is the inverse of put, with the same wallet record.
 func (p *spend) remove(s *State, w *Wallet) {
-	for id, n := range p.charges(w) {
-		s.windows.add(id, n.Neg(n))
-	}
-	for _, c := range p.Consumes {
-		s.windows.consumed.Delete(inWallet(p.Wallet, c))
-	}
-	s.windows.add(inWallet(p.Wallet, spendCount), big.NewInt(-1))
-	s.windows.ends.Delete(endID(p.end(w), p.id()))
 	s.spends.Delete(p.id())
+	p.unlink(s, w)
+	p.count(s, w, -1)
 }
 
 // expire drops the oldest signing. Later replacements count until they leave the window themselves.
@@ -239,18 +245,45 @@ func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
 	return found
 }
 
-// recount gives a wallet other rules, and counts what is inside its window against them.
+// recount gives a wallet other rules, and counts what is inside its window against them. Every later entry waits for this, so rules
+// that only change amounts, as a tightening during an attack does, cost nothing however full the window is.
 func (s *State) recount(was, next *Wallet) {
-	spends := ofWallet(s.spends, was.Key)
-	for _, p := range spends {
-		p.remove(s, was)
-	}
 	s.wallets.Set(next.Key, next)
-	heirs := map[*Limit]string{}
-	for _, p := range spends {
-		p.under(next.Rules.Chain(p.ChainID), was.Rules.Chain(p.ChainID), heirs).put(s, next)
+	samePeriod := next.Rules.Period == was.Rules.Period
+	if samePeriod && slices.EqualFunc(next.Rules.Chains, was.Rules.Chains, sameGroups) {
+		return
+	}
+	heirs, totals := map[*Limit]string{}, map[string]*big.Int{}
+	for _, before := range ofWallet(s.spends, next.Key) {
+		p := before.under(next.Rules.Chain(before.ChainID), was.Rules.Chain(before.ChainID), heirs)
+		if p != before || !samePeriod {
+			before.unlink(s, was)
+			s.spends.Set(p.id(), p)
+			p.link(s, next)
+		}
+		for id, n := range p.charges(next) {
+			if sum := totals[id]; sum != nil {
+				n.Add(n, sum)
+			}
+			totals[id] = n
+		}
+	}
+	for _, c := range was.Rules.Chains {
+		s.windows.totals.Delete(was.total(c.ChainID, nil))
+		for _, l := range c.Limits {
+			s.windows.totals.Delete(was.total(c.ChainID, &l))
+		}
+	}
+	for id, n := range totals {
+		s.windows.add(id, n)
 	}
 	s.slide()
+}
+
+// sameGroups reports whether every payment counts against the same total under both rules.
+func sameGroups(a, b ChainRules) bool {
+	return a.ChainID == b.ChainID && slices.Equal(a.assets(), b.assets()) &&
+		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) })
 }
 
 // under returns the spend as it counts under a chain's new rules. A payment whose destination they drop goes on counting against the
@@ -260,11 +293,9 @@ func (p *spend) under(chain, was *ChainRules, heirs map[*Limit]string) *spend {
 	if chain == nil || was == nil {
 		return p
 	}
-	next := *p
-	next.Signings = slices.Clone(p.Signings)
-	for i := range next.Signings {
-		payments := slices.Clone(next.Signings[i].Payments)
-		for j, paid := range payments {
+	next := p
+	for i, g := range p.Signings {
+		for j, paid := range g.Payments {
 			before := was.limitOf(paid)
 			if before == nil || chain.limitOf(paid) != nil {
 				continue
@@ -272,11 +303,23 @@ func (p *spend) under(chain, was *ChainRules, heirs map[*Limit]string) *spend {
 			if _, known := heirs[before]; !known {
 				heirs[before] = chain.heir(before, was)
 			}
-			if to := heirs[before]; to != "" {
-				payments[j].To = to
+			if heirs[before] == "" {
+				continue
 			}
+			if next == p {
+				next = p.clone()
+			}
+			next.Signings[i].Payments[j].To = heirs[before]
 		}
-		next.Signings[i].Payments = payments
+	}
+	return next
+}
+
+func (p *spend) clone() *spend {
+	next := *p
+	next.Signings = slices.Clone(p.Signings)
+	for i, g := range p.Signings {
+		next.Signings[i].Payments = slices.Clone(g.Payments)
 	}
 	return &next
 }
@@ -286,7 +329,8 @@ func (s *restoration) restoreSpend(p *spend) error {
 	if w == nil || len(p.Signings) == 0 {
 		return invalid("a spend needs a wallet and a transaction")
 	}
-	p.index(s.state, w)
+	p.link(s.state, w)
+	p.count(s.state, w, 1)
 	return nil
 }
 

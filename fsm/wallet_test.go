@@ -309,7 +309,8 @@ func TestAWalletHasOneKeyAndOneName(t *testing.T) {
 func TestApproversOfANewWalletSeeItsRules(t *testing.T) {
 	x := newExchange(t, hotRules())
 	x.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "create", Quorum: 1}})
-	create := walletKey("second", fsm.Ethereum, withChain(func(c *fsm.ChainRules) { c.Calls = []fsm.CallRule{{Contract: shop, Method: "0x01"}} }))
+	rules := withChain(func(c *fsm.ChainRules) { c.Calls = []fsm.CallRule{{Contract: shop, Method: "0x01"}} })
+	create := walletKey("second", fsm.Ethereum, rules)
 	id := x.asks(create)
 	for _, want := range []string{"ETH to any: per_transaction=5 per_period=20 approval_after=10", "USDC is " + usdc, "0x01 on " + shop} {
 		if !strings.Contains(x.words(id), want) {
@@ -540,7 +541,7 @@ func TestDestroyingAWalletNeedsItsApprovers(t *testing.T) {
 	withID.Transfer.Withdrawal = "w1"
 	x.signs(withID)
 	x.must(ofHot(fsm.ActionDeactivate))
-	if r, _ := x.apply(ofHot(fsm.ActionDestroy)); r.Code != fsm.CodeNeedsApproval || !strings.Contains(r.Message, "confirms that it is empty") {
+	if r, _ := x.apply(ofHot(fsm.ActionDestroy)); r.Code != fsm.CodeNeedsApproval || !strings.Contains(r.Message, "that it is empty") {
 		t.Fatalf("%s: %s", r.Code, r.Message)
 	}
 	x.approved(setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.Period = 300 * aDay; r.Rescue = cold })), x.olga, x.omar)

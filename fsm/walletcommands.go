@@ -82,7 +82,8 @@ func (c ReleaseWallet) apply(x *execution) error {
 	if !ws.Held(was) {
 		return refuse(CodeConflict, "wallet %s is not held", c.Name)
 	}
-	const why = "what the wallet signed before the restore or recovery may be missing from its limits and its history: compare them with the chain"
+	const why = "what the wallet signed before the restore or recovery may be missing from its limits and its history: " +
+		"compare them with the chain"
 	if err := x.need(why, ws.approval(was.Rules.Approvers)); err != nil {
 		return err
 	}

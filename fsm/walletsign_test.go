@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -141,7 +142,8 @@ func TestAClassApprovesTheDecodedTransfer(t *testing.T) {
 	class.Approvals = []fsm.Approval{{Operation: fsm.ApprovalUse, Quorum: 2, Groups: []string{"treasury"}}}
 	x.must(fsm.CreateClass{Class: class})
 	x.must(fsm.SetKeyClass{Name: "hot", Class: class.Name, Reason: "four eyes"})
-	if seen := x.approves(dollars(0, "1.5", shop, fsm.SetsAllowance)); !strings.Contains(seen, "1.5 USDC (token "+usdc+") to "+shop+", as an") {
+	seen := x.approves(dollars(0, "1.5", shop, fsm.SetsAllowance))
+	if !strings.Contains(seen, "1.5 USDC (token "+usdc+") to "+shop+", as an") {
 		t.Errorf("approvers saw\n%s", seen)
 	}
 	x.signs(dollars(0, "1.5", shop, fsm.SetsAllowance), withFee(dollars(0, "1.5", shop, fsm.SetsAllowance), "0.002"))
@@ -175,7 +177,8 @@ func TestCallsMessagesAndSafes(t *testing.T) {
 
 	safe := message(call(transaction(0), fsm.KindSafe, cold, "SafeTx"), "c")
 	safe.Transfer.Inner, safe.Transfer.Details = dollars(0, "9000", mallory, 0).Transfer.Payments, []string{"nonce = 4"}
-	if seen := x.approves(safe); !strings.Contains(seen, "the Safe pays: 9000 USDC") || !strings.Contains(seen, "detail: nonce = 4\ndata: 0x0102") {
+	seen := x.approves(safe)
+	if !strings.Contains(seen, "the Safe pays: 9000 USDC") || !strings.Contains(seen, "detail: nonce = 4\ndata: 0x0102") {
 		t.Errorf("approvers saw\n%s", seen)
 	}
 	x.signs(safe)
@@ -283,7 +286,8 @@ func TestTheTextOfAConfirmation(t *testing.T) {
 	c := dollars(0, "1.5", shop, fsm.SetsAllowance)
 	c.Transfer.Payments = append(c.Transfer.Payments, fsm.Payment{To: cold})
 	c.Transfer.Withdrawal, c.Transfer.Kind, c.Transfer.Contract = "w-1", fsm.KindCall, usdc
-	want := "conclave/v1/withdrawal\ncluster demo\nwallet hot\nid w-1\nissued 17\nchain 1\nfrom " + hot + "\nallow " + shop + " 1500000 " + usdc +
+	want := "conclave/v1/withdrawal\ncluster demo\nwallet hot\nid w-1\nissued 17\nchain 1\nfrom " + hot +
+		"\nallow " + shop + " 1500000 " + usdc +
 		"\npay " + cold + " 0 native\ncall " + usdc + " e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n"
 	if got := c.Transfer.ConfirmationText("demo", "hot", 17); got != want {
 		t.Errorf("ledgers build this text themselves, and it has changed:\n%s", got)
@@ -313,7 +317,8 @@ func TestTheLogHasEverySignature(t *testing.T) {
 
 func bitcoinRules(perPeriod fsm.Decimal) fsm.WalletRules {
 	return fsm.WalletRules{Period: aDay, Approvers: fsm.Approvers{Group: "treasury", Count: 2}, Chains: []fsm.ChainRules{{
-		Fees: fsm.FeeRules{PerTransaction: "0.001", PerPeriod: "1"}, Limits: []fsm.Limit{{Asset: "BTC", To: []string{fsm.ToAny}, PerPeriod: perPeriod}},
+		Fees:   fsm.FeeRules{PerTransaction: "0.001", PerPeriod: "1"},
+		Limits: []fsm.Limit{{Asset: "BTC", To: []string{fsm.ToAny}, PerPeriod: perPeriod}},
 	}}}
 }
 
@@ -414,7 +419,8 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 		}
 		rules.Chains[0].Limits = nil
 		for _, to := range slices.DeleteFunc(groups, func(to []string) bool { return to == nil }) {
-			rules.Chains[0].Limits = append(rules.Chains[0].Limits, fsm.Limit{Asset: "BTC", To: to, PerPeriod: fsm.Decimal(fmt.Sprint(3 + random.IntN(2)))})
+			limit := fsm.Limit{Asset: "BTC", To: to, PerPeriod: fsm.Decimal(fmt.Sprint(3 + random.IntN(2)))}
+			rules.Chains[0].Limits = append(rules.Chains[0].Limits, limit)
 		}
 		return rules
 	}
@@ -428,6 +434,16 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 		x.must(walletKey(tightened, fsm.Bitcoin, was))
 		x.must(walletKey(kept, fsm.Bitcoin, was))
 		for step := range 24 {
+			if step == 12 && round%10 == 0 { // totals that were counted anew must be those that a snapshot gives
+				uses := func() []fsm.LimitUse {
+					return x.m.State().Wallets().Uses(x.m.State().Wallets().Of(fsm.KeyName(tightened)))
+				}
+				before := uses()
+				x.reload()
+				if diff := cmp.Diff(before, uses()); diff != "" {
+					t.Fatal(diff)
+				}
+			}
 			if step == 6 {
 				x.must(fsm.SetWalletRules{Name: fsm.KeyName(tightened), Rules: next})
 			}
@@ -442,4 +458,36 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 			}
 		}
 	}
+}
+
+// BenchmarkAFullWindow reports what a transaction takes inside its window, and what it adds to a change of the rules.
+func BenchmarkAFullWindow(b *testing.B) {
+	const transactions = 50_000
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	s := newStage(b)
+	s.must(changed(s.init(true), func(c *fsm.InitCluster) { c.FeatureLevel = 2 }))
+	s.genesis(2, "ada", "bo", "cy")
+	rules := changed(withoutApproval(), func(r *fsm.WalletRules) { r.Approvers, r.Chains[0].Fees.PerPeriod = fsm.Approvers{}, "1000" })
+	s.must(walletKey("hot", fsm.Ethereum, rules))
+	empty := heap()
+	for nonce := range uint64(transactions) {
+		c := ether(nonce, "0.0001", shop)
+		c.ID, c.Consumes = fmt.Sprintf("0x%064x", nonce), []string{fmt.Sprint("1/", hot, "/", nonce)}
+		if r, _ := s.applyEntry(fsm.Entry{Command: c, Actor: alice}); r.Code != fsm.CodeOK {
+			b.Fatal(r.Message)
+		}
+		s.log = nil
+	}
+	full := heap()
+	for b.Loop() {
+		rules.Period += time.Second
+		s.must(setRules(rules))
+	}
+	b.ReportMetric((full-empty)/transactions, "bytes/transaction")
+	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N)/transactions, "µs/transaction")
 }

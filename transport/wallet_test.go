@@ -50,7 +50,9 @@ func sending(nonce int, to string, ether int, data string) *vaultpb.SignTransact
 	return &vaultpb.SignTransactionRequest{Name: "hot", Transaction: fmt.Sprintf(tx, nonce, to, uint64(ether)*1e18, data)}
 }
 
-func tokenCall(selector, to string, cents int) string { return fmt.Sprintf("%s%024d%s%064x", selector, 0, to[2:], cents) }
+func tokenCall(selector, to string, cents int) string {
+	return fmt.Sprintf("%s%024d%s%064x", selector, 0, to[2:], cents)
+}
 
 func walletRefuses(t *testing.T, api *client.Client, r *vaultpb.SignTransactionRequest, want kind.Kind, says string) {
 	t.Helper()
@@ -71,7 +73,8 @@ func TestAWalletSignsNoRawBytesByAnyProtocol(t *testing.T) {
 	c := transporttest.Start(t)
 	api, web := c.Client(nil), restOf(t, c, c.AdminCertificate)
 	createWallet(t, api, false, walletRules())
-	if _, err := api.Sign(t.Context(), &vaultpb.SignRequest{Name: "hot", Data: []byte("m")}); !strings.Contains(fmt.Sprint(err), "is a wallet") {
+	_, err := api.Sign(t.Context(), &vaultpb.SignRequest{Name: "hot", Data: []byte("m")})
+	if !strings.Contains(fmt.Sprint(err), "is a wallet") {
 		t.Errorf("gRPC: %v", err)
 	}
 	recipient, err := x509.MarshalPKIXPublicKey(vaulttest.NewKey(t).Public())
@@ -99,7 +102,8 @@ func TestAWalletByAPI(t *testing.T) {
 	first := createWallet(t, admin, true, rules).GetAddress()
 
 	walletRefuses(t, app, sending(0, shopAddress, 1, ""), kind.Denied, "not permitted")
-	_, err := admin.ChangeGrants(t.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{{Who: "app", Actions: []string{"sign"}, Path: "hot"}}})
+	grant := &vaultpb.Grant{Who: "app", Actions: []string{"sign"}, Path: "hot"}
+	_, err := admin.ChangeGrants(t.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}})
 	must(t, err)
 	deposit, err := app.GetWalletAddress(t.Context(), &vaultpb.GetWalletAddressRequest{Name: "hot", Path: "0/7"})
 	must(t, err)
@@ -124,7 +128,8 @@ func TestAWalletByAPI(t *testing.T) {
 
 	var ids []string
 	for _, r := range []*vaultpb.SignTransactionRequest{
-		sweep, sending(0, shopAddress, 5, "d0e30db0"), sending(0, first, 0, ""), sending(1, tokenAddress, 0, tokenCall("095ea7b3", shopAddress, 250)),
+		sweep, sending(0, shopAddress, 5, "d0e30db0"), sending(0, first, 0, ""),
+		sending(1, tokenAddress, 0, tokenCall("095ea7b3", shopAddress, 250)),
 		{From: first, Message: []byte("Log in now")},
 	} {
 		ids = append(ids, walletSigns(t, app, r).GetId())
@@ -169,7 +174,8 @@ func TestALedgerConfirmsWithOrdinaryTools(t *testing.T) {
 	api, now := c.Client(nil), time.Now().Unix()
 	from := strings.ToLower(createWallet(t, api, false, walletRules(limit)).GetAddress())
 
-	text := fmt.Sprintf("conclave/v1/withdrawal\ncluster %s\nwallet hot\nid w-1\nissued %d\nchain 1\nfrom %s\npay %s 2000000000000000000 native\n",
+	text := fmt.Sprintf("conclave/v1/withdrawal\ncluster %s\nwallet hot\nid w-1\nissued %d\nchain 1\nfrom %s\n"+
+		"pay %s 2000000000000000000 native\n",
 		c.ID, now, from, shopAddress)
 	digest := sha256.Sum256([]byte(text))
 	signature, err := ecdsa.SignASN1(rand.Reader, ledger, digest[:])

@@ -189,9 +189,11 @@ func limitPage(p *page) {
 		"names in one certificate", count(fsm.MaxNames))
 	section("Wallets",
 		"wallets", count(fsm.MaxWallets), "period of a wallet's limits", period(fsm.MaxWalletPeriod),
-		"transactions of one wallet within its period", count(fsm.MaxSpends), "transactions of all wallets within theirs", count(fsm.MaxAllSpends),
+		"transactions of one wallet within its period", count(fsm.MaxSpends),
+		"transactions of all wallets within theirs", count(fsm.MaxAllSpends),
 		"open allowances of one wallet", count(fsm.MaxAllowances), "payments in one transaction", count(fsm.MaxPayments),
-		"data of a contract call, or a plain message", size(fsm.MaxCalldata), "Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
+		"data of a contract call, or a plain message", size(fsm.MaxCalldata),
+		"Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
 		"PSBT", size(bitcoin.MaxPSBT), "inputs of a PSBT", count(bitcoin.MaxInputs), "outputs of a PSBT", count(bitcoin.MaxOutputs))
 	section("Cluster",
 		"nodes", count(fsm.MaxNodes), "custodians", count(fsm.MaxCustodians), "unused join tokens", count(fsm.MaxJoinTokens),

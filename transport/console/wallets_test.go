@@ -27,7 +27,8 @@ func TestAWalletsPageHasItsLimitsAndPendingTransfers(t *testing.T) {
 	}))
 	for nonce, want := range []kind.Kind{kind.Of(nil), kind.NeedsApproval} {
 		tx := fmt.Sprintf(`{"chainId":1,"nonce":%d,"gas":21000,"gasPrice":1,"to":%q,"value":"3000000000000000000"}`, nonce, to)
-		if _, err := admin.SignTransaction(t.Context(), &vaultpb.SignTransactionRequest{Name: "treasury/hot", Transaction: tx}); kind.Of(err) != want {
+		_, err := admin.SignTransaction(t.Context(), &vaultpb.SignTransactionRequest{Name: "treasury/hot", Transaction: tx})
+		if kind.Of(err) != want {
 			t.Fatal(err)
 		}
 	}

@@ -262,7 +262,7 @@ var tokenCalls = map[ethereum.Kind]fsm.AllowanceChange{
 
 func describeSafe(t *fsm.Transfer, s *ethereum.SafeTransaction) {
 	t.Kind, t.Contract, t.Inner = fsm.KindSafe, spelled(s.Safe), payments(s.Inner)
-	t.Details = []string{"the Safe executes: " + s.Inner.String()}
+	t.Details = []string{s.String()}
 	if s.Nonce != nil {
 		t.Details = append(t.Details, "the Safe's nonce is "+s.Nonce.String())
 	}

@@ -52,14 +52,17 @@ func (a account) psbt(outputs ...output) []byte {
 		return must(txscript.PayToAddrScript(must(btcutil.DecodeAddress(o.address, &chaincfg.MainNetParams))))
 	}
 	b := bytes.NewBufferString("psbt\xff")
-	entry := func(key, value []byte) { must(0, errors.Join(wire.WriteVarBytes(b, 0, key), wire.WriteVarBytes(b, 0, value))) }
+	entry := func(key, value []byte) {
+		must(0, errors.Join(wire.WriteVarBytes(b, 0, key), wire.WriteVarBytes(b, 0, value)))
+	}
 	transaction := func(tx *wire.MsgTx) {
 		var raw bytes.Buffer
 		entry([]byte{0}, must(&raw, tx.Serialize(&raw)).Bytes())
 	}
 	derivation := func(kind byte, path []uint32) {
 		if path != nil {
-			entry(append([]byte{kind}, must(a.keys.At(path)).PublicKey.SerializeCompressed()...), must(binary.Append(make([]byte, 4), binary.LittleEndian, path)))
+			key := must(a.keys.At(path)).PublicKey.SerializeCompressed()
+			entry(append([]byte{kind}, key...), must(binary.Append(make([]byte, 4), binary.LittleEndian, path)))
 		}
 		b.WriteByte(0)
 	}
@@ -82,7 +85,9 @@ func (a account) psbt(outputs ...output) []byte {
 
 func TestAFeeBumpOfAPSBTIsTheSameTransfer(t *testing.T) {
 	a := hdAccount(fsm.Bitcoin)
-	decode := func(outputs ...output) fsm.SignTransfer { return must(a.decode("hot", Request{PSBT: a.psbt(outputs...)})).command }
+	decode := func(outputs ...output) fsm.SignTransfer {
+		return must(a.decode("hot", Request{PSBT: a.psbt(outputs...)})).command
+	}
 	paid, swept := output{address: "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", amount: 50_000}, output{path: []uint32{0, 9}, amount: 10_000}
 	first := decode(paid, swept, output{path: []uint32{1, 4}, amount: 39_000})
 	bumped := decode(output{path: []uint32{1, 70}, amount: 37_000}, swept, paid)
@@ -90,7 +95,8 @@ func TestAFeeBumpOfAPSBTIsTheSameTransfer(t *testing.T) {
 		t.Error(diff, first.Consumes, bumped.Consumes)
 	}
 	own := fsm.Payment{To: must(a.address("0/9")).Address, Amount: "10000", Own: true}
-	if p := first.Transfer.Payments; len(p) != 2 || !slices.Contains(p, own) || !slices.Contains(p, fsm.Payment{To: paid.address, Amount: "50000"}) {
+	if p := first.Transfer.Payments; len(p) != 2 || !slices.Contains(p, own) ||
+		!slices.Contains(p, fsm.Payment{To: paid.address, Amount: "50000"}) {
 		t.Errorf("%+v", p)
 	}
 	if first.Fee != "1000" || bumped.Fee != "3000" || first.Address != 9 || bumped.Address != 70 {

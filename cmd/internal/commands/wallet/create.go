@@ -92,7 +92,8 @@ func importCommand(e *cli.Env) *cobra.Command {
 			return wrap(ctx, c, req, string(spec.Algorithm()), key)
 		})
 	c.Long = `Import a wallet. A phrase gives an HD wallet, and a private key a wallet with one address. The command wraps the key to a
-one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind anyone who still has the phrase or the key.`
+one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind anyone who still has the
+phrase or the key.`
 	f := c.Flags()
 	f.StringVar(&from.phrase, "phrase-file", "", "`file` with the words of an English BIP-39 phrase; - is stdin")
 	f.StringVar(&from.passphrase, "passphrase-file", "", "`file` with the phrase's passphrase, if it has one")

@@ -75,7 +75,7 @@ func allowancesTable(open []*vaultpb.Allowance) string {
 	}
 	rows := []string{"CHAIN\tOPEN ALLOWANCE\tSPENDER\tOWNER"}
 	for _, a := range open {
-		rows = append(rows, strings.Join([]string{chainName(a.GetChainId()), a.GetAmount() + " " + a.GetAsset(), a.GetSpender(), a.GetOwner()}, "\t"))
+		rows = append(rows, chainName(a.GetChainId())+"\t"+a.GetAmount()+" "+a.GetAsset()+"\t"+a.GetSpender()+"\t"+a.GetOwner())
 	}
 	return "\n" + table(rows)
 }

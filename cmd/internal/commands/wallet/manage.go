@@ -84,7 +84,8 @@ func limitsTable(limits []*vaultpb.LimitUse) string {
 			to += fmt.Sprintf(" and %d more", more)
 		}
 		rows = append(rows, strings.Join([]string{
-			chainName(l.GetChainId()), l.GetAsset(), l.GetSpent(), cmp.Or(l.GetRemaining(), cli.Empty), cmp.Or(l.GetWithoutApproval(), cli.Empty), to,
+			chainName(l.GetChainId()), l.GetAsset(), l.GetSpent(),
+			cmp.Or(l.GetRemaining(), cli.Empty), cmp.Or(l.GetWithoutApproval(), cli.Empty), to,
 		}, "\t"))
 	}
 	return "\n" + table(rows)
@@ -139,7 +140,7 @@ func addressCommand(e *cli.Env) *cobra.Command {
 }
 
 func rulesCommand(e *cli.Env) *cobra.Command {
-	return ofWallet(e, "rules", "Print a wallet's rules as a file for set-rules", func(cmd *cobra.Command, c *client.Client, name string) error {
+	return ofWallet(e, "rules", "Print a wallet's rules as a YAML file", func(cmd *cobra.Command, c *client.Client, name string) error {
 		reply, err := c.GetWallet(cmd.Context(), &vaultpb.GetWalletRequest{Name: name})
 		if err != nil {
 			return err

@@ -182,7 +182,8 @@ func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
 		chain.Calls = append(chain.Calls, &vaultpb.CallRule{Contract: string(r.Contract), Method: string(r.Method), Approval: r.Approval})
 	}
 	for _, r := range c.TypedData {
-		chain.TypedData = append(chain.TypedData, &vaultpb.TypedDataRule{Contract: string(r.Contract), Type: string(r.Type), Approval: r.Approval})
+		rule := &vaultpb.TypedDataRule{Contract: string(r.Contract), Type: string(r.Type), Approval: r.Approval}
+		chain.TypedData = append(chain.TypedData, rule)
 	}
 	return chain, nil
 }

@@ -34,7 +34,8 @@ func TestRulesAreReadAsWritten(t *testing.T) {
 	}
 	chain := rules.GetChains()[0]
 	limit := chain.GetLimits()[0]
-	got := []string{rules.GetRescue(), chain.GetFees().GetPerTransaction(), limit.GetPerPeriod(), limit.GetApprovalAfter(), chain.GetSafes()[0]}
+	got := []string{rules.GetRescue(), chain.GetFees().GetPerTransaction(), limit.GetPerPeriod(),
+		limit.GetApprovalAfter(), chain.GetSafes()[0]}
 	if want := "0x0000000000000000000000000000000000000010 0.10 123456789012345678901234567890.5 0 0x0c"; strings.Join(got, " ") != want {
 		t.Errorf("a value has passed through a number: %q", got)
 	}
@@ -61,7 +62,8 @@ func TestMistakesInARulesFile(t *testing.T) {
 
 func FuzzPrintedRulesAreReadAgain(f *testing.F) {
 	f.Add([]byte(everyField))
-	f.Add([]byte(`{"period": "1h", "chains": [{"fees": {"per_transaction": 1, "per_period": "2"}, "limits": [{"asset": "BTC", "to": "own"}]}]}`))
+	f.Add([]byte(`{"period": "1h", "chains": [{"fees": {"per_transaction": 1, "per_period": "2"},
+		"limits": [{"asset": "BTC", "to": "own"}]}]}`))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		rules, err := parseRules(file)
 		if err != nil {
