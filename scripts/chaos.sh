@@ -8,7 +8,7 @@
 #   CHAOS_MINUTES=10 ./scripts/chaos.sh --nodes 5 --seed 7
 #   CONCLAVE_LONG=1 ./scripts/chaos.sh       at least 500 faults
 #   ./scripts/chaos.sh --no-containers       not in containers, too, where a Docker engine answers (else 45 seconds more, on the compose cluster)
-#   ./scripts/chaos.sh --planted             must fail: builds with the lease check, the second check, and the wait for the durable record taken out
+#   ./scripts/chaos.sh --planted             must fail: builds without the lease check, the second check, that of a batch, or the durable record
 #
 # Other arguments go to the campaign: go run ./cmd/e2e/chaos -help
 set -euo pipefail
@@ -77,8 +77,11 @@ if [ "${1:-}" = --planted ]; then
   plant no-second-check vault/guard/check.go 's/^(func \(g \*Guard\) checkAgain\(.*\) \(verdict, error\) \{)$/\1\n\treturn first, nil/' \
     transport/pipeline/exit.go 's/^(func \(c \*call\) Leaves\(.*\) \{)$/\1\n\treturn/'
   plant no-durable-record vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/\treturn nil\n&/'
+  # Only uses that share a record lose both checks, so only a batch can show it.
+  plant no-batch-check vault/guard/release.go 's/^\t\tg\.leaves\(ctx, req, v\)$/\t\tif req.count == 0 {\n&\n}/; s/^\tv, err := g\.checkAgain\(ctx, req, first\)$/\tif req.count > 0 {\nreturn first, nil\n}\n&/'
   caught no-lease-check -only "a node cut" -length 20s "$@"
   caught no-second-check -only "a node paused at work" -length 30s "$@"
+  caught no-batch-check -only "a node paused at work" -length 30s "$@"
   caught no-durable-record -only "a node killed" -length 10s "$@"
   exit 0
 fi

@@ -39,12 +39,15 @@ var own = []string{
 	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest",
 }
 
+// carries reports whether a method only carries other methods' requests: see TestEveryUnaryKeyOperationIsAnItem.
+func carries(m protoreflect.MethodDescriptor) bool { return m.Name() == "Batch" }
+
 // eachMethod goes over the methods of the API that answer once, but for those by which everybody renews his own certificate.
 func eachMethod(do func(protoreflect.MethodDescriptor)) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("conclave.vault.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			for j := range f.Services().Get(i).Methods().Len() {
-				if m := f.Services().Get(i).Methods().Get(j); !m.IsStreamingServer() && !slices.Contains(own, string(m.Name())) {
+				if m := f.Services().Get(i).Methods().Get(j); !m.IsStreamingServer() && !carries(m) && !slices.Contains(own, string(m.Name())) {
 					do(m)
 				}
 			}

@@ -33,14 +33,20 @@ func takes(window uint32) string {
 // holdsBack calls Sign, and returns when the node has begun its reply: the result was released, and waits.
 func holdsBack(t *testing.T, c *transporttest.Cluster, window uint32, key string) miser {
 	t.Helper()
+	return holdsBackAt(t, c, window, sign, &vaultpb.SignRequest{Name: key, Data: []byte("m")})
+}
+
+func holdsBackAt(t *testing.T, c *transporttest.Cluster, window uint32, method string, asked proto.Message) miser {
+	t.Helper()
 	conn, err := tls.Dial("tcp", c.Addresses()[0], &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{c.AdminCertificate}, NextProtos: []string{"h2"}})
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	must(t, conn.SetDeadline(time.Now().Add(20*time.Second)))
 	m := miser{t, conn}
-	request, err := proto.Marshal(&vaultpb.SignRequest{Name: key, Data: []byte("m")})
+	request, err := proto.Marshal(asked)
 	must(t, err)
-	m.says(preface + takes(window) + whole(headersFrame, endHeaders, 1, headers(sign)) + whole(dataFrame, endStream, 1, message(0, uint32(len(request)), string(request))))
+	m.says(preface + takes(window) + whole(headersFrame, endHeaders, 1, headers(method)) +
+		whole(dataFrame, endStream, 1, message(0, uint32(len(request)), string(request))))
 	for typ := -1; typ != headersFrame; {
 		if typ, _, err = m.next(); err != nil {
 			t.Fatalf("no reply began: %v", err)

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,7 +14,8 @@ func BootTime() Clock { return bootTime{} }
 
 func (bootTime) Now() time.Duration {
 	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
+	// The call never blocks, so the scheduler need not hear of it, which would take longer than the call.
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
 		return 1<<63 - 1 // no lease is valid at the end of time
 	}
 	return time.Duration(t.Nano())

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/pki"
@@ -168,6 +169,7 @@ func limitPage(p *page) {
 	}
 	section("Using keys",
 		"message or plaintext in one call", size(hsm.MaxMessage), "associated data", size(hsm.MaxAAD),
+		"items in one batch, or one message of a stream", count(vaultpb.MaxItems),
 		"items in one page of a list", count(control.MaxPage), "values in one filter of a list", count(control.MaxFilter))
 	section("Keys and classes",
 		"keys that are not destroyed", count(fsm.MaxKeys), "names of destroyed keys, which are never reused", count(fsm.MaxTombstones),

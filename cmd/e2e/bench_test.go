@@ -40,8 +40,9 @@ func BenchmarkWrite(b *testing.B) {
 func TestBenchCluster(t *testing.T) {
 	dir := t.TempDir()
 	var r bench.ClusterReport
-	caller{env: map[string]string{"TMPDIR": dir}}.document(t, &r, "bench", "cluster", "--time", "50ms", "--connections", "2")
-	if r.Nodes != 3 || r.Idle <= 0 || len(r.Operations) != 7 {
+	caller{env: map[string]string{"TMPDIR": dir}}.document(t, &r, "bench", "cluster", "--time", "50ms", "--connections", "2",
+		"--keys", "50", "--kills", "1")
+	if r.Nodes != 3 || r.Idle <= 0 || len(r.Operations) < 15 || r.Keys != 50 || r.Resident <= 0 || len(r.Pauses) != 1 || r.Pauses[0] <= 0 {
 		t.Errorf("%+v", r)
 	}
 	for _, c := range r.Operations {

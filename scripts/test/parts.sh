@@ -148,7 +148,7 @@ part_e2e() {
   gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" $others
 }
 
-# The long form also shows that the campaign finds what it looks for: three builds with a rule taken out, each of which it must catch.
+# The long form also shows that the campaign finds what it looks for: four builds with a rule taken out, each of which it must catch.
 part_chaos() {
   gotest -count=1 ./cmd/e2e/chaos/...
   [ -z "${CONCLAVE_LONG:-}" ] || ./scripts/chaos.sh --planted

@@ -57,6 +57,7 @@ type Config struct {
 	Token uint64
 	// NoSession turns session consistency off. On, a call demands the highest index that the client has seen, so that it reads its
 	// own writes, and never goes back in time, on whatever node answers. Off, only Token and WithToken are demanded.
+	// While a node cannot reach a leader, a key operation needs only what the client has seen of that key and of rights.
 	NoSession bool
 	// Logger gets a debug line for each node that is passed over, a line of level info for a call that has no answer after two seconds, and a warning if CACert is of a
 	// former authority. nil: silent.

@@ -11,9 +11,12 @@
 // outcome is unknown by the same id, within the cluster's horizon. Errors are gRPC status errors; the kinds of package
 // transport/kind tell them apart: errors.Is(err, kind.NotFound).
 //
+// Key operations that are under way at the same time share a stream, unless they have call options or metadata other than
+// WithRequestID. Batch sends many in one call. Both fall back to unary calls on a node of an older release.
+//
 // Begin with FromEnv. Signer and Decrypter give private keys of the cluster to whoever takes those of the standard library.
 // EncryptFile, DecryptFile, RewrapFile, SignFile and VerifyFile take streams of any size.
 //
-// It links no server code. A Client starts goroutines that measure how far the nodes are, and those of its gRPC connections; Close ends them. It holds no lock while it
-// waits, and is safe for concurrent use.
+// It links no server code. A Client starts goroutines that measure how far the nodes are, and those of its
+// gRPC connections and streams; Close ends them. It holds no lock while it waits, and is safe for concurrent use.
 package client

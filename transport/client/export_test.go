@@ -4,3 +4,6 @@ import "context"
 
 // Measure has the client look at once for near nodes.
 func (c *Client) Measure(ctx context.Context) { c.measure(ctx) }
+
+// SameSlot reports whether changes of one key make the other's operations wait.
+func SameSlot(a, b string) bool { return slotOf(a) == slotOf(b) }

@@ -10,6 +10,8 @@
 //
 // [Pipeline.HTTP] does all three for a protocol over HTTP. protocol_test.go has a whole protocol over plain TLS.
 //
+// [RunBatch] and [RunStream] run many key operations inside one gRPC call.
+//
 // Anybody may connect. The handshake proves the key in a client's certificate, and at every request the replicated state says whose key
 // that is. A request may carry an API token instead. A caller with neither reaches only the methods that are marked anonymous.
 // limits.go says what clients can take of the node; DESIGN.md says who is refused where, and what is logged.

@@ -42,7 +42,7 @@ func TestAResultByHTTPThatIsForbiddenByNow(t *testing.T) {
 	within := New(cfg, signing(n.Vault), nil).Client()
 	departing := func(w http.ResponseWriter, r *http.Request) (http.ResponseWriter, *http.Request) {
 		r = r.WithContext(context.WithValue(r.Context(), departureKey{}, &departure{}))
-		return releasing{w, r}, r
+		return releasing{ResponseWriter: w, request: r}, r
 	}
 	var ended error
 	admin := &visitor{
@@ -82,6 +82,7 @@ func TestAResultByHTTPThatIsForbiddenByNow(t *testing.T) {
 // signing is an API with one RPC. Package api imports this one, so tests inside it cannot use the real API.
 func signing(v *vault.Vault) API {
 	service := vaultpb.Crypto_ServiceDesc
+	service.Streams = nil
 	service.Methods = slices.DeleteFunc(slices.Clone(service.Methods), func(m grpc.MethodDesc) bool { return m.MethodName != "Sign" })
 	return API{
 		Methods: map[string]Method{vaultpb.Crypto_Sign_FullMethodName: {Cost: KeyUse}},

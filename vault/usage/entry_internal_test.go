@@ -73,6 +73,7 @@ func TestNoEntryIsLargerThanItsRoom(t *testing.T) {
 // FuzzDecodeEntry: what is accepted has exactly this form.
 func FuzzDecodeEntry(f *testing.F) {
 	f.Add(encode(example()))
+	f.Add(encode(Entry{Kind: KindUse, Outcome: Done, Count: 100, Since: time.Unix(1, 0)}))
 	f.Add(encode(Entry{Kind: KindStart, Node: "n1", Boot: "b"}))
 	f.Add(encode(Entry{Kind: KindSegment, Boot: "b"}))
 	f.Add(encode(Entry{Kind: KindAlert, Reason: "what"}))

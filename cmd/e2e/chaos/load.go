@@ -39,7 +39,7 @@ const (
 	changeTime = 90 * time.Second
 )
 
-// officerKeys are suspended and resumed all the time.
+// officerKeys are suspended and resumed all the time. There is one for each of the ways to ask.
 var officerKeys = []string{"chaos/officer/1", "chaos/officer/2", "chaos/officer/3"}
 
 // durableClass is standard with records that are on the disk before the answer. Keys that are restricted are of it; those of others, and of
@@ -173,13 +173,14 @@ func single(n *node, pair tls.Certificate) (*grpc.ClientConn, error) {
 }
 
 // signer asks one node for signatures until done says so.
-func (l *load) signer(n *node, conn *grpc.ClientConn, key, subject string, pace time.Duration, done func() bool) {
-	api := vaultpb.NewCryptoClient(conn)
+func (l *load) signer(n *node, conn *grpc.ClientConn, by way, key, subject string, pace time.Duration, done func() bool) {
+	ask, end := by(conn)
+	defer end()
 	for !done() {
 		// Not the campaign's context: a request that is broken off by us would have no outcome.
 		ctx, cancel := context.WithTimeout(context.Background(), useTime)
 		u := use{node: n.id, subject: subject, id: fmt.Sprintf("chaos-%d", l.asked.Add(1)), start: l.h.now()}
-		reply, err := api.Sign(client.WithRequestID(ctx, u.id), &vaultpb.SignRequest{Name: key, Data: []byte("chaos")})
+		reply, err := ask(ctx, u.id, &vaultpb.SignRequest{Name: key, Data: []byte("chaos")})
 		u.end, u.signed, u.kind, u.index = l.h.now(), err == nil && len(reply.GetSignature()) > 0, kind.Of(err), reply.GetIndex()
 		cancel()
 		l.h.used(u)
@@ -201,8 +202,8 @@ func (l *load) burst(n *node) (enough, wait func()) {
 			return false
 		}
 	}
-	for range burstWorkers {
-		signing.Go(func() { l.signer(n, l.conns[n.id], slow, slow, 0, done) })
+	for i := range burstWorkers {
+		signing.Go(func() { l.signer(n, l.conns[n.id], ways[i%len(ways)], slow, slow, 0, done) })
 	}
 	return sync.OnceFunc(func() { close(over) }), signing.Wait
 }
@@ -219,15 +220,13 @@ func (l *load) signers() error {
 			return err
 		}
 		l.clients, l.conns[n.id] = append(l.clients, conn), conn
-		start := func(key string, pace time.Duration) {
-			l.running.Go(func() { l.signer(n, conn, key, key, pace, l.stopping) })
+		start := func(by way, key string, pace time.Duration) {
+			l.running.Go(func() { l.signer(n, conn, by, key, key, pace, l.stopping) })
 		}
-		start(steady, 10*time.Millisecond)
-		for range 2 {
-			start(drill, 25*time.Millisecond)
-		}
-		for _, key := range officerKeys {
-			start(key, 30*time.Millisecond)
+		start(unary, steady, 10*time.Millisecond)
+		for i, by := range ways {
+			start(by, drill, 35*time.Millisecond)
+			start(by, officerKeys[i], 30*time.Millisecond)
 		}
 	}
 	return nil
@@ -425,7 +424,8 @@ func (l *load) role(api *client.Client, name string) error {
 			return err
 		}
 		defer conn.Close()
-		signing.Go(func() { l.signer(n, conn, key, "role "+name, 25*time.Millisecond, done) })
+		by := ways[l.asked.Load()%uint64(len(ways))]
+		signing.Go(func() { l.signer(n, conn, by, key, "role "+name, 25*time.Millisecond, done) })
 	}
 	defer signing.Wait()
 	defer close(gone)

@@ -348,6 +348,13 @@ groups:
           summary: "Requests have waited for approval for an hour."
           description: "Run conclave request list."
 
+      - alert: ConclaveUsageLogSummarised
+        expr: conclave_alert{name="usage-log-summarised"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "usage-log-summarised: a summary lacks the time and request ID of each use."
+          description: "Run conclave help audit."
+
       - alert: ConclaveRestartNeedsCustodians
         expr: conclave_alert{name="restart-needs-custodians"} == 1
         labels: {severity: warning}

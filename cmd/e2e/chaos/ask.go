@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// asker sends one request for signatures, once, under a name for the usage log. It returns one of those that it got.
+type asker func(ctx context.Context, id string, request *vaultpb.SignRequest) (*vaultpb.SignReply, error)
+
+// way makes an asker for one signer, and what ends it.
+type way func(conn *grpc.ClientConn) (ask asker, end func())
+
+// ways are all by which a node releases signatures.
+var ways = []way{unary, batched, streamed}
+
+func unary(conn *grpc.ClientConn) (asker, func()) {
+	return func(ctx context.Context, id string, request *vaultpb.SignRequest) (*vaultpb.SignReply, error) {
+		return vaultpb.NewCryptoClient(conn).Sign(client.WithRequestID(ctx, id), request)
+	}, func() {}
+}
+
+// batchItems is enough for a pause to fall between two items.
+const batchItems = 4
+
+func batched(conn *grpc.ClientConn) (asker, func()) {
+	return func(ctx context.Context, id string, request *vaultpb.SignRequest) (*vaultpb.SignReply, error) {
+		batch := &vaultpb.BatchRequest{}
+		for range batchItems {
+			batch.Items = append(batch.Items, vaultpb.NewItem(request))
+		}
+		reply, err := vaultpb.NewCryptoClient(conn).Batch(client.WithRequestID(ctx, id), batch)
+		return anySignature(reply, err)
+	}, func() {}
+}
+
+// streamed keeps its stream for as long as it lasts, so most restrictions come after it was opened.
+func streamed(conn *grpc.ClientConn) (asker, func()) {
+	var stream vaultpb.Crypto_StreamClient
+	cancel := func() {}
+	return func(ctx context.Context, id string, request *vaultpb.SignRequest) (_ *vaultpb.SignReply, err error) {
+		var open context.Context
+		if stream == nil {
+			open, cancel = context.WithCancel(context.WithoutCancel(ctx))
+		}
+		deadline, _ := ctx.Deadline()
+		defer time.AfterFunc(time.Until(deadline), cancel).Stop()
+		if stream == nil {
+			stream, err = vaultpb.NewCryptoClient(conn).Stream(open)
+		}
+		var reply *vaultpb.BatchReply
+		if err == nil {
+			item := vaultpb.NewItem(request)
+			item.RequestId = id
+			_ = stream.Send(&vaultpb.BatchRequest{Items: []*vaultpb.Item{item}}) // Recv says why it failed
+			reply, err = stream.Recv()
+		}
+		if err != nil {
+			stream = nil
+			cancel()
+		}
+		return anySignature(reply, err)
+	}, func() { cancel() }
+}
+
+func anySignature(reply *vaultpb.BatchReply, err error) (*vaultpb.SignReply, error) {
+	for _, item := range reply.GetItems() {
+		if err = item.Err(); err == nil {
+			return item.GetSign(), nil
+		}
+	}
+	return nil, err
+}

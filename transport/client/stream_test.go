@@ -1,0 +1,168 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/transporttest"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func withKeys(t *testing.T, api *client.Client, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := api.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: name, Algorithm: "aes-256-gcm"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// crowd has many callers encrypt and decrypt texts of their own. A node's unary calls wait until it has seen a stream, so that enough
+// calls are under way for one. onStream answers the streams.
+func crowd(t *testing.T, onStream grpc.StreamServerInterceptor) (unary, streams int32) {
+	t.Helper()
+	c := transporttest.Start(t, "n1")
+	api := c.Client(nil)
+	withKeys(t, api, "k")
+	var calls, opened atomic.Int32
+	seen := make(chan struct{})
+	see := sync.OnceFunc(func() { close(seen) })
+	c.Server("n1").Intercept(func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		calls.Add(1)
+		select {
+		case <-seen:
+		case <-ctx.Done():
+		}
+		return handle(ctx, r)
+	})
+	c.Server("n1").InterceptStreams(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		opened.Add(1)
+		see()
+		return onStream(srv, s, info, handle)
+	})
+	var callers errgroup.Group
+	for i := range 16 {
+		callers.Go(func() error {
+			for j := range 10 {
+				text := fmt.Sprint(i, j)
+				sealed, err := api.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte(text)})
+				if err != nil {
+					return err
+				}
+				opened, err := api.Decrypt(t.Context(), &vaultpb.DecryptRequest{Name: "k", Ciphertext: sealed.GetCiphertext()})
+				if err != nil || string(opened.GetPlaintext()) != text {
+					return fmt.Errorf("%q came back as %q, %v", text, opened.GetPlaintext(), err)
+				}
+			}
+			_, err := api.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "absent"})
+			if kind.Of(err) != kind.NotFound || kind.Metadata(err)[kind.MetaNode] != "n1" {
+				return fmt.Errorf("an absent key: %v with %v", err, kind.Metadata(err))
+			}
+			return nil
+		})
+	}
+	if err := callers.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	return calls.Load(), opened.Load()
+}
+
+func TestConcurrentCallsShareAStream(t *testing.T) {
+	unary, streams := crowd(t, func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		return handle(srv, s)
+	})
+	if unary > 100 || streams == 0 {
+		t.Errorf("%d unary calls and %d streams for 336 operations", unary, streams)
+	}
+}
+
+func TestWithoutAStreamTheCallsAreUnary(t *testing.T) {
+	for name, end := range map[string]error{
+		"an older node": status.Error(codes.Unimplemented, "unknown method"),
+		"a full node":   kind.New(kind.Limit, "no memory", nil),
+	} {
+		unary, streams := crowd(t, func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error { return end })
+		if unary != 336 || streams != 1 {
+			t.Errorf("%s: %d unary calls and %d streams for 336 operations", name, unary, streams)
+		}
+	}
+}
+
+func TestWhatABrokenStreamTookIsSentAgain(t *testing.T) {
+	unary, _ := crowd(t, func(_ any, s grpc.ServerStream, _ *grpc.StreamServerInfo, _ grpc.StreamHandler) error {
+		_ = s.RecvMsg(&vaultpb.BatchRequest{})
+		return status.Error(codes.Unavailable, "gone")
+	})
+	if unary != 336 {
+		t.Errorf("%d unary calls for 336 operations", unary)
+	}
+}
+
+func TestABatchOnAnOlderNode(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	api := c.Client(nil)
+	withKeys(t, api, "k")
+	c.Server("n1").Intercept(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if info.FullMethod == vaultpb.Crypto_Batch_FullMethodName {
+			return nil, status.Error(codes.Unimplemented, "unknown method")
+		}
+		return handle(ctx, r)
+	})
+	good := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: "k"})
+	good.Id, good.RequestId, good.MinIndex = 7, "mine", api.Token()
+	reply, err := api.Batch(t.Context(), &vaultpb.BatchRequest{Items: []*vaultpb.Item{vaultpb.NewItem(&vaultpb.MacRequest{Name: "x"}), good}})
+	if items := reply.GetItems(); err != nil || len(items) != 2 || kind.Of(items[0].Err()) != kind.NotFound ||
+		items[1].GetId() != 7 || len(items[1].GetEncrypt().GetCiphertext()) == 0 {
+		t.Errorf("%v, %v", reply, err)
+	}
+}
+
+// A leader can acknowledge a write and die before a follower knows that the write is committed.
+func TestANodeThatLacksAWriteServesTheOtherKeys(t *testing.T) {
+	c := transporttest.Start(t, "n1", "n2", "n3")
+	api := c.Client(func(cfg *client.Config) { cfg.Addresses = c.Addresses()[:2] })
+	withKeys(t, api, "used")
+	rotated := "rotated"
+	for client.SameSlot("used", rotated) {
+		rotated += "x"
+	}
+	withKeys(t, api, rotated)
+	c.Freeze("n2")
+	withKeys(t, api, "created")
+	ctx, stop := context.WithCancel(t.Context())
+	pending := make(chan error, 1)
+	go func() { // it waits for n2
+		_, err := c.Client(nil).RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: rotated})
+		pending <- err
+	}()
+	for version := uint32(1); version == 1; {
+		reply, err := api.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: rotated})
+		if version = reply.GetVersion(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stop()
+	<-pending
+	c.Server("n1").Stop()
+	if reply, err := api.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "used"}); err != nil || reply.GetNode() != "n2" {
+		t.Errorf("a key that the lost writes do not concern: %v, %v", reply, err)
+	}
+	for _, name := range []string{rotated, "created"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		reply, err := api.Encrypt(ctx, &vaultpb.EncryptRequest{Name: name})
+		if cancel(); kind.Of(err) != kind.Unavailable && kind.Of(err) != kind.Deadline {
+			t.Errorf("%s, by a node that has not heard of its change: %v, %v", name, reply, err)
+		}
+	}
+}

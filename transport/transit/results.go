@@ -1,0 +1,92 @@
+package transit
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+	"strconv"
+)
+
+// result is the answer to one key operation. It is written without encoding/json, which would scan and copy the base64 again.
+type result struct {
+	name       string // of the member with the value; empty: there is none
+	value      []byte
+	encoding   *base64.Encoding
+	version    uint32 // for the prefix vault:vN:; 0: there is none
+	keyVersion bool   // the member key_version repeats it
+	valid      bool   // without a value and a failure
+	failure    string
+	reference  string
+}
+
+// results are the data of an answer: one result, or those of a batch.
+type results struct {
+	all   []result
+	batch bool
+}
+
+// appendTo appends the result as an object, with its members in the order of their names, as encoding/json writes a map.
+func (r *result) appendTo(b []byte, referenced bool) []byte {
+	b = append(b, '{')
+	last := r.failure == "" && (r.name == "" || r.name > "reference")
+	if !last {
+		b = append(r.appendValue(b), ',')
+	}
+	if r.keyVersion {
+		b = append(strconv.AppendUint(append(b, `"key_version":`...), uint64(r.version), 10), ',')
+	}
+	if referenced {
+		b = append(appendString(append(b, `"reference":`...), r.reference), ',')
+	}
+	if last {
+		b = append(r.appendValue(b), ',')
+	}
+	b[len(b)-1] = '}'
+	return b
+}
+
+func (r *result) appendValue(b []byte) []byte {
+	switch {
+	case r.failure != "":
+		return appendString(append(b, `"error":`...), r.failure)
+	case r.name == "":
+		return strconv.AppendBool(append(b, `"valid":`...), r.valid)
+	}
+	b = append(append(append(b, '"'), r.name...), `":"`...)
+	if r.version != 0 {
+		b = append(strconv.AppendUint(append(b, versionPrefix...), uint64(r.version), 10), ':')
+	}
+	return append(r.encoding.AppendEncode(b, r.value), '"')
+}
+
+func appendString(b []byte, s string) []byte {
+	if s == "" {
+		return append(b, `""`...)
+	}
+	quoted, _ := json.Marshal(s) // a string always can be
+	return append(b, quoted...)
+}
+
+// write answers with the results as the data of an envelope that has the members after that one.
+func (rs results) write(w http.ResponseWriter, code int, envelope object) {
+	const around = 80                 // what a result takes beside its value
+	rest, _ := json.Marshal(envelope) // of strings, numbers and nil
+	size := len(rest) + around
+	for i := range rs.all {
+		size += std.EncodedLen(len(rs.all[i].value)) + around
+	}
+	b := append(make([]byte, 0, size), `{"auth":null,"data":`...)
+	if rs.batch {
+		b = append(b, `{"batch_results":[`...)
+		for i := range rs.all {
+			b = append(rs.all[i].appendTo(b, true), ',')
+		}
+		b = append(b[:len(b)-1], "]}"...)
+	} else {
+		b = rs.all[0].appendTo(b, false)
+	}
+	b = append(append(append(b, ','), rest[1:]...), '\n')
+	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
+	writeHeader(w, code)
+	_, _ = w.Write(b) // a client that went away reads nothing
+}
