@@ -102,7 +102,7 @@ func (r *request) algorithmOf(ctx context.Context) string {
 }
 
 func sealed(version uint32, ciphertext []byte) result {
-	return result{name: "ciphertext", value: ciphertext, encoding: std, version: version, keyVersion: true}
+	return result{member: ciphertextMember, value: ciphertext, encoding: std, version: version, keyVersion: true}
 }
 
 func (r *request) decrypt(ctx context.Context) (any, error) {
@@ -120,7 +120,7 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 				req.Context, req.Bare = nil, &vaultpb.Bare{AssociatedData: p.bytes("associated_data")}
 				reply, err = r.crypto.Decrypt(ctx, req)
 			}
-			return result{name: "plaintext", value: reply.GetPlaintext(), encoding: std}, err
+			return result{member: plaintextMember, value: reply.GetPlaintext(), encoding: std}, err
 		},
 	}.each(ctx, r)
 }

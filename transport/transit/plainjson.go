@@ -77,10 +77,10 @@ func (s *scanner) take(c byte) bool {
 	return true
 }
 
-// object has member read the value of each name. The subset has no empty object.
-func (s *scanner) object(member func(name string) bool) bool {
+// object has value read the value of each name. The subset has no empty object.
+func (s *scanner) object(value func(name string) bool) bool {
 	for more := s.take('{'); more; more = s.take(',') {
-		if name, ok := s.quoted(); !ok || !s.take(':') || !member(name) {
+		if name, ok := s.quoted(); !ok || !s.take(':') || !value(name) {
 			return false
 		}
 		if s.take('}') {

@@ -7,9 +7,28 @@ import (
 	"strconv"
 )
 
+// member is a name in a JSON object.
+type member struct{ name string }
+
+// The members of results.
+var (
+	ciphertextMember = member{"ciphertext"}
+	plaintextMember  = member{"plaintext"}
+	signatureMember  = member{"signature"}
+	hmacMember       = member{"hmac"}
+	validMember      = member{"valid"}
+	errorMember      = member{"error"}
+	keyVersionMember = member{"key_version"}
+	referenceMember  = member{"reference"}
+	batchMember      = member{"batch_results"}
+)
+
+// begin appends what stands before the member's value.
+func (m member) begin(b []byte) []byte { return append(append(append(b, '"'), m.name...), `":`...) }
+
 // result is the answer to one key operation. It is written without encoding/json, which would scan and copy the base64 again.
 type result struct {
-	name       string // of the member with the value; empty: there is none
+	member     member // that has the value; zero: there is none
 	value      []byte
 	encoding   *base64.Encoding
 	version    uint32 // for the prefix vault:vN:; 0: there is none
@@ -28,15 +47,15 @@ type results struct {
 // appendTo appends the result as an object, with its members in the order of their names, as encoding/json writes a map.
 func (r *result) appendTo(b []byte, referenced bool) []byte {
 	b = append(b, '{')
-	last := r.failure == "" && (r.name == "" || r.name > "reference")
+	last := r.failure == "" && (r.member == member{} || r.member.name > referenceMember.name)
 	if !last {
 		b = append(r.appendValue(b), ',')
 	}
 	if r.keyVersion {
-		b = append(strconv.AppendUint(append(b, `"key_version":`...), uint64(r.version), 10), ',')
+		b = append(strconv.AppendUint(keyVersionMember.begin(b), uint64(r.version), 10), ',')
 	}
 	if referenced {
-		b = append(appendString(append(b, `"reference":`...), r.reference), ',')
+		b = append(appendString(referenceMember.begin(b), r.reference), ',')
 	}
 	if last {
 		b = append(r.appendValue(b), ',')
@@ -48,11 +67,11 @@ func (r *result) appendTo(b []byte, referenced bool) []byte {
 func (r *result) appendValue(b []byte) []byte {
 	switch {
 	case r.failure != "":
-		return appendString(append(b, `"error":`...), r.failure)
-	case r.name == "":
-		return strconv.AppendBool(append(b, `"valid":`...), r.valid)
+		return appendString(errorMember.begin(b), r.failure)
+	case r.member == member{}:
+		return strconv.AppendBool(validMember.begin(b), r.valid)
 	}
-	b = append(append(append(b, '"'), r.name...), `":"`...)
+	b = append(r.member.begin(b), '"')
 	if r.version != 0 {
 		b = append(strconv.AppendUint(append(b, versionPrefix...), uint64(r.version), 10), ':')
 	}
@@ -77,7 +96,7 @@ func (rs results) write(w http.ResponseWriter, code int, envelope object) {
 	}
 	b := append(make([]byte, 0, size), `{"auth":null,"data":`...)
 	if rs.batch {
-		b = append(b, `{"batch_results":[`...)
+		b = append(batchMember.begin(append(b, '{')), '[')
 		for i := range rs.all {
 			b = append(rs.all[i].appendTo(b, true), ',')
 		}

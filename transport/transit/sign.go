@@ -138,7 +138,7 @@ func (s signing) format(reply *vaultpb.SignReply) (result, error) {
 		}
 		signature = append(parts.R.FillBytes(make([]byte, n)), parts.S.FillBytes(make([]byte, n))...)
 	}
-	return result{name: "signature", value: signature, encoding: s.encoding(), version: reply.GetVersion(), keyVersion: true}, nil
+	return result{member: signatureMember, value: signature, encoding: s.encoding(), version: reply.GetVersion(), keyVersion: true}, nil
 }
 
 func (s signing) parse(p *params) (version uint32, signature []byte) {
@@ -207,7 +207,7 @@ func (r *request) hmac(ctx context.Context) (any, error) {
 			return &vaultpb.MacRequest{Name: k.GetName(), Data: p.needed("input"), Version: version}
 		},
 		answer: func(_ *params, _ *vaultpb.MacRequest, reply *vaultpb.MacReply, err error) (result, error) {
-			return result{name: "hmac", value: reply.GetMac(), encoding: std, version: reply.GetVersion()}, err
+			return result{member: hmacMember, value: reply.GetMac(), encoding: std, version: reply.GetVersion()}, err
 		},
 	}.each(ctx, r)
 }

@@ -342,7 +342,8 @@ func (r *request) reply(w http.ResponseWriter, id string, answer any) {
 			of.write(w, code, envelope)
 			return
 		}
-		envelope["auth"], envelope["data"] = r.auth, answer
+		envelope["auth"] = r.auth
+		envelope["data"] = answer
 		write(w, code, envelope)
 	} else {
 		w.WriteHeader(http.StatusNoContent)
