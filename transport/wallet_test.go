@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -197,13 +196,12 @@ func TestNoSignatureLeavesAfterATightening(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	api := c.Client(nil)
 	createWallet(t, api, false, walletRules(perPeriod("ETH", "any", "5")))
-	request, err := proto.Marshal(sending(0, shopAddress, 5, ""))
-	must(t, err)
-	if got := holdsBackCall(t, c, 0, vaultpb.Wallets_SignTransaction_FullMethodName, request).takesMore(1 << 10); len(got) < 100 {
+	request := sending(0, shopAddress, 5, "")
+	if got := holdsBackAt(t, c, 0, vaultpb.Wallets_SignTransaction_FullMethodName, request).takesMore(1 << 10); len(got) < 100 {
 		t.Fatalf("a reply of %d bytes", len(got))
 	}
-	waiting := holdsBackCall(t, c, 0, vaultpb.Wallets_SignTransaction_FullMethodName, request)
-	_, err = api.SetWalletRules(t.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: walletRules()})
+	waiting := holdsBackAt(t, c, 0, vaultpb.Wallets_SignTransaction_FullMethodName, request)
+	_, err := api.SetWalletRules(t.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: walletRules()})
 	must(t, err)
 	if got := waiting.takesMore(1 << 10); len(got) != 0 {
 		t.Errorf("%d bytes of a signature came after the tightening was acknowledged", len(got))

@@ -14,35 +14,25 @@ import (
 )
 
 const (
-	walletSigned = "sign with a wallet"
-	walletUser   = "bench-withdrawals"
+	walletUser = "bench-withdrawals"
 	// benchTransfer sends 0.001 ether with the given nonce.
 	benchTransfer = `{"chainId":"0x1","nonce":"0x%x","to":"0x1111111111111111111111111111111111111111","value":"0x38d7ea4c68000",` +
 		`"gas":"0x5208","maxFeePerGas":"0x3b9aca00","maxPriorityFeePerGas":"0x1"}`
 )
 
-// walletLoad signs transfers with one wallet, through the leader. All connections are one ordinary user's, so every limit that
-// applies to a single identity applies to it.
-func (m *measurement) walletLoad(ctx context.Context, nodes []int) (*load, error) {
-	status, err := m.writes[0].Status(ctx, &vaultpb.StatusRequest{})
+// walletLoads signs transfers with one wallet, through the leader, beside the creation of keys in the last row. All connections are one
+// ordinary user's, so every limit on a single identity applies.
+func (m *measurement) walletLoads(ctx context.Context, before []*load) ([]*load, error) {
+	cfg, err := m.cluster.UserConfig(ctx, walletUser, m.leader)
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := m.cluster.User(ctx, walletUser)
-	if err != nil {
-		return nil, err
-	}
-	for _, n := range status.GetNodes() {
-		if n.GetId() == status.GetLeader() {
-			cfg.Addresses = []string{n.GetAddr()}
-		}
-	}
-	for range m.connections {
-		c, err := client.New(cfg)
-		if err != nil {
+	signers := make([]*client.Client, m.connections)
+	for i := range signers {
+		if signers[i], err = client.New(cfg); err != nil {
 			return nil, err
 		}
-		m.signers = append(m.signers, c)
+		m.closers = append(m.closers, func() { _ = signers[i].Close() })
 	}
 	const name, plenty = "bench/wallet", "1000000"
 	_, err = m.writes[0].CreateWallet(ctx, &vaultpb.CreateWalletRequest{
@@ -53,8 +43,11 @@ func (m *measurement) walletLoad(ctx context.Context, nodes []int) (*load, error
 		}}},
 	})
 	var nonce atomic.Uint64
-	return &load{name: walletSigned, processes: nodes, call: func(ctx context.Context, i int) error {
-		_, err := m.signers[i].SignTransaction(ctx, &vaultpb.SignTransactionRequest{Name: name, Transaction: fmt.Sprintf(benchTransfer, nonce.Add(1))})
+	sign := func(ctx context.Context, i int) error {
+		transfer := fmt.Sprintf(benchTransfer, nonce.Add(1))
+		_, err := signers[i].SignTransaction(ctx, &vaultpb.SignTransactionRequest{Name: name, Transaction: transfer})
 		return err
-	}}, err
+	}
+	created := before[len(before)-1]
+	return []*load{{name: "sign with a wallet", processes: created.processes, compare: rateBeside(created.name), call: sign}}, err
 }

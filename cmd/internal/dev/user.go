@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
-// User issues a certificate to an ordinary user, and returns the configuration with which they call all nodes.
-func (c *Cluster) User(ctx context.Context, name string) (client.Config, error) {
+// UserConfig is AdministratorConfig for an ordinary user.
+func (c *Cluster) UserConfig(ctx context.Context, name string, addrs ...string) (client.Config, error) {
 	admin, err := c.dev.client(adminName, c.Addresses()...)
 	if err != nil {
 		return client.Config{}, err
@@ -20,5 +20,5 @@ func (c *Cluster) User(ctx context.Context, name string) (client.Config, error) 
 		return client.Config{}, err
 	}
 	ca, err := os.ReadFile(c.dev.secret("ca.crt"))
-	return client.Config{Addresses: c.Addresses(), CACert: ca, Certificate: cert}, err
+	return client.Config{Addresses: addrs, CACert: ca, Certificate: cert}, err
 }
