@@ -154,6 +154,7 @@ var lacking = map[hsm.Algorithm]string{
 	hsm.Ed25519:     "CKM_AES_KEY_WRAP_PAD of an Ed25519 key: C_WrapKey: CKR_KEY_NOT_WRAPPABLE (0x69)",
 	hsm.RSA2048OAEP: noOAEP, hsm.RSA3072OAEP: noOAEP, hsm.RSA4096OAEP: noOAEP,
 	hsm.ECDHX25519: noMechanism, hsm.MLDSA44: noMechanism, hsm.MLDSA65: noMechanism, hsm.MLDSA87: noMechanism, hsm.MLKEM768: noMechanism,
+	hsm.BIP32Secp256k1: "HD and Taproot wallets need a soft token on every node",
 }
 
 const (
