@@ -237,7 +237,7 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
-	"key.set-rules": fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},
+	"key.set-rules":     fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},
 	"key.set-issuer":    fsm.SetIssuer{Key: "ca", URL: new("")},
 	"key.revoke-issued": fsm.RevokeIssued{Key: "ca", Serial: "1", NotAfter: opening.Add(aDay), Cause: "superseded"},
 	"key.withdraw":      fsm.WithdrawIssued{Key: "ca", Serial: "1", NotAfter: opening.Add(aDay), Cause: "superseded"},
