@@ -121,7 +121,7 @@ const (
 const (
 	gcmInvocations = 1 << 32
 	// GCMCredit is what a process may encrypt under a version before its first block is committed, so that a first encryption waits
-	// for nobody. Only a process that dies in between leaves them uncounted.
+	// for nobody. Only a process that dies before it has reserved a block, or reported them, leaves them uncounted.
 	GCMCredit = 1 << 10
 	// gcmMargin is kept for those: a quarter of a million such deaths in the life of one version.
 	gcmMargin = 1 << 28

@@ -109,12 +109,14 @@ func newHeader(id fsm.KeyID, v fsm.Version) (header, error) {
 	return header{key: u, version: v}, err
 }
 
-func (h header) encode() []byte {
-	b := append(append(make([]byte, 0, headerSize), ciphertextFormat), h.key[:]...)
+func (h header) encode() []byte { return h.appendTo(make([]byte, 0, headerSize)) }
+
+func (h header) appendTo(b []byte) []byte {
+	format := byte(ciphertextFormat)
 	if h.longNonce {
-		b[0] = longNonceFormat
+		format = longNonceFormat
 	}
-	return binary.BigEndian.AppendUint32(b, uint32(h.version))
+	return binary.BigEndian.AppendUint32(append(append(b, format), h.key[:]...), uint32(h.version))
 }
 
 func (h header) names(id fsm.KeyID) bool { return h.key.String() == string(id) }
@@ -143,7 +145,7 @@ func checkFormat(b []byte, id fsm.KeyID) error {
 
 // aad is the associated data: the header, then the context's pairs sorted by name, each string length-prefixed.
 func (h header) aad(c Context) []byte {
-	b := append([]byte(ourData), h.encode()...)
+	b := h.appendTo(append(make([]byte, 0, len(ourData)+headerSize+4), ourData...))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(c)))
 	names := make([]string, 0, maxContextPairs)
 	for name := range c {

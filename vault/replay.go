@@ -94,7 +94,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 				continue
 			}
 			if kind, counts := use.replay(now, then, func(g *fsm.Grant) { used[g] = true }); counts {
-				lines[kind] = UseLine{kind, lines[kind].Count + 1, use.Time}
+				lines[kind] = UseLine{kind, lines[kind].Count + use.Uses(), use.Time}
 			}
 		}
 		if token = page.Next; token == "" || len(lines) >= replayLines {
@@ -113,7 +113,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 func withHoles(all []Unanswered, page UsePage) []Unanswered {
 	more := page.Unanswered
 	for _, use := range page.Uses {
-		if use.Kind == usage.KindGap || use.Kind == usage.KindLost {
+		if use.Kind == usage.KindGap || use.Kind == usage.KindLost || use.Count != 0 && use.KeyID == "" {
 			more = append(more, Unanswered{use.Node, errHole})
 		}
 	}
@@ -166,6 +166,9 @@ func try(ctx context.Context, plane *control.Plane, s *fsm.State, c policy.Princ
 func (use Use) replay(now, then *fsm.State, through func(*fsm.Grant)) (UseKind, bool) {
 	from, _ := netip.ParseAddrPort(use.Address)
 	kind := UseKind{Who: fsm.Actor(use.Principal), Action: fsm.Action(use.Action), Key: fsm.KeyName(use.Key), From: from.Addr().Unmap().WithZone(""), Node: use.Node}
+	if use.Count != 0 && use.KeyID == "" { // a summary of many keys: see withHoles
+		return kind, false
+	}
 	if use.Kind != usage.KindUse || use.Outcome != usage.Done && use.Outcome != usage.NotVerified || !kind.Action.Deed().Grantable() {
 		return kind, false
 	}

@@ -2,7 +2,7 @@
 // and which goes to another node when one fails. REST, Vault's API and gRPC share one listener.
 //
 // The agent authenticates nobody: the listener's owner decides who reaches it. It answers nothing from memory, so a revocation holds here as everywhere.
-// Of a batch it asks for each item by itself: those that the cluster gave out before a revocation reach the program when the batch ends.
+// A large batch goes to the cluster in parts: results that it gave out before a revocation reach the program when the batch ends.
 package agent
 
 import (
@@ -17,9 +17,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
-	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -124,10 +124,10 @@ func (r relay) answer(_ any, stream grpc.ServerStream) error {
 	name, _ := grpc.MethodFromServerStream(stream)
 	found, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(name, "/"), "/", ".")))
 	method, known := found.(protoreflect.MethodDescriptor)
-	if !known || method.IsStreamingServer() {
+	if !known || method.IsStreamingServer() || !r.offered(name) {
 		return errNotOffered
 	}
-	args, reply := dynamicpb.NewMessage(method.Input()), dynamicpb.NewMessage(method.Output())
+	args, reply := empty(method.Input()), empty(method.Output())
 	if err := stream.RecvMsg(args); err != nil {
 		return err
 	}
@@ -136,4 +136,10 @@ func (r relay) answer(_ any, stream grpc.ServerStream) error {
 		return err
 	}
 	return stream.SendMsg(reply)
+}
+
+// empty makes a message of its generated type, by which the client recognises a key operation.
+func empty(of protoreflect.MessageDescriptor) proto.Message {
+	generated, _ := protoregistry.GlobalTypes.FindMessageByName(of.FullName()) // registered together with its descriptor
+	return generated.New().Interface()
 }

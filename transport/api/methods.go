@@ -47,6 +47,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Crypto_Agree_FullMethodName:           {Cost: pipeline.KeyUse, Action: fsm.OpDerive, Relayed: true},
 	vaultpb.Crypto_Encapsulate_FullMethodName:     {Cost: pipeline.KeyUse, Action: fsm.OpEncapsulate, Relayed: true},
 	vaultpb.Crypto_Decapsulate_FullMethodName:     {Cost: pipeline.KeyUse, Action: fsm.OpDecapsulate, Relayed: true},
+	vaultpb.Crypto_Batch_FullMethodName:           {Cost: pipeline.Items, Relayed: true},
+	vaultpb.Crypto_Stream_FullMethodName:          {Cost: pipeline.Items},
 
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},

@@ -58,7 +58,7 @@ func (c *Client) saveBackup(ctx context.Context, e *endpoint, w io.Writer) (inde
 			}
 		}
 		index = piece.GetIndex()
-		c.saw(piece, nil)
+		c.saw(nil, piece, nil)
 		watchdog.Reset(backupSilence)
 	}
 	switch {

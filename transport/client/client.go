@@ -30,6 +30,7 @@ type Client struct {
 	discovered atomic.Bool
 	discoverAt atomic.Pointer[time.Time] // not before; nil: now
 	seen       atomic.Uint64             // the highest index of a reply
+	byKey      keyIndexes
 }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
@@ -61,7 +62,7 @@ func (c *Client) Close() error {
 	c.distances.running.Wait()
 	var errs []error
 	for _, e := range endpoints {
-		errs = append(errs, e.conn.Close())
+		errs = append(errs, e.close())
 	}
 	return errors.Join(errs...)
 }

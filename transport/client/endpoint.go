@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 const (
@@ -44,6 +45,7 @@ type endpoint struct {
 	place   int // among the addresses as they were given or discovered
 	conn    *grpc.ClientConn
 	fault   atomic.Pointer[fault]
+	streams streams
 }
 
 // fault is why the last attempt to connect failed.
@@ -93,6 +95,30 @@ func (e *endpoint) handshaken(err error) {
 	}
 	version := kind.RefusesVersion(err.Error()) // no node: every one speaks what this client speaks
 	e.fault.Store(&fault{err: err, version: version, impostor: version || errors.Is(err, errNotANode)})
+}
+
+// call makes one attempt, on a stream if that pays.
+func (e *endpoint) call(ctx context.Context, method string, wants demand, args, reply any, opts []grpc.CallOption) error {
+	if item := itemOf(method, args); item != nil && len(opts) == 0 {
+		busy := e.streams.calls.Add(1) >= streamFrom
+		defer e.streams.calls.Add(-1)
+		if answered, err := e.streamed(ctx, busy, wants, item, reply); answered {
+			return err
+		}
+	}
+	ctx = wants.headers(ctx)
+	err := e.invoke(ctx, method, args, reply, opts...)
+	if method == vaultpb.Crypto_Batch_FullMethodName && status.Code(err) == codes.Unimplemented {
+		return e.singly(ctx, args, reply, err)
+	}
+	return err
+}
+
+// close ends the connection, and waits for its streams.
+func (e *endpoint) close() error {
+	err := e.conn.Close()
+	e.streams.close()
+	return err
 }
 
 // invoke makes one attempt. If the node was not reached the error says so in the words of the cause.

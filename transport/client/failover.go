@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -39,20 +40,20 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		defer cancel()
 	}
 	request, id := withRequestID(args)
-	demanding := c.demanding(ctx, method)
+	wants := c.demand(ctx, method, request)
 	err := c.renewing(ctx, func(by *caller) error {
 		signed, err := by.warranted(request, id)
 		if err != nil {
 			return err
 		}
-		return c.rounds(demanding, newSightings(id), func(ctx context.Context, e *endpoint) error {
-			return e.invoke(ctx, method, signed, reply, opts...)
+		return c.rounds(ctx, newSightings(id), func(ctx context.Context, e *endpoint) error {
+			return e.call(ctx, method, wants, signed, reply, opts)
 		})
 	})
 	if c.wentBack(ctx, err) {
 		return c.Invoke(ctx, method, request, reply, opts...)
 	}
-	c.saw(reply, err)
+	c.saw(request, reply, err)
 	if err == nil {
 		c.discover(ctx)
 		c.lookAround()
@@ -65,9 +66,11 @@ type attempt func(ctx context.Context, e *endpoint) error
 // rounds tries the nodes in turn until one decides, nothing can get better by waiting, or ctx ends.
 func (c *Client) rounds(ctx context.Context, seen *sightings, try attempt) error {
 	var heard atomic.Value // what the nodes said in the latest round; before it, who is asked
-	heard.Store(strings.Join(c.cfg.Addresses, ", "))
-	slow := time.AfterFunc(slowCall, func() { c.cfg.Logger.InfoContext(ctx, "no answer yet", "why", heard.Load()) })
-	defer slow.Stop()
+	if c.cfg.Logger.Enabled(ctx, slog.LevelInfo) {
+		heard.Store(strings.Join(c.cfg.Addresses, ", "))
+		slow := time.AfterFunc(slowCall, func() { c.cfg.Logger.InfoContext(ctx, "no answer yet", "why", heard.Load()) })
+		defer slow.Stop()
+	}
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		order := c.order()
 		if len(order) == 0 {

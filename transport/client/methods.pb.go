@@ -186,6 +186,13 @@ func (c *Client) Decapsulate(ctx context.Context, in *vaultpb.DecapsulateRequest
 	return invoke[vaultpb.DecapsulateReply](ctx, c, vaultpb.Crypto_Decapsulate_FullMethodName, in, opts)
 }
 
+// Batch runs up to 1,000 key operations in one call, and answers them in order. An item that is refused or invalid has an error in its
+// place. The whole call fails if the node cannot serve or the credential is not accepted. Items that differ only in their data share
+// one usage record.
+func (c *Client) Batch(ctx context.Context, in *vaultpb.BatchRequest, opts ...grpc.CallOption) (*vaultpb.BatchReply, error) {
+	return invoke[vaultpb.BatchReply](ctx, c, vaultpb.Crypto_Batch_FullMethodName, in, opts)
+}
+
 // Status returns the state of the cluster and the status that each node reports.
 func (c *Client) Status(ctx context.Context, in *vaultpb.StatusRequest, opts ...grpc.CallOption) (*vaultpb.StatusReply, error) {
 	return invoke[vaultpb.StatusReply](ctx, c, vaultpb.Cluster_Status_FullMethodName, in, opts)

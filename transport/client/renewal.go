@@ -117,7 +117,7 @@ func (c *Client) renewed(refused *caller) bool {
 	}
 	c.mu.Unlock()
 	for _, e := range former {
-		_ = e.conn.Close()
+		_ = e.close()
 	}
 	return true
 }

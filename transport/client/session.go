@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"strconv"
+	"sync/atomic"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -15,6 +16,8 @@ import (
 const (
 	// minIndexKey is the metadata key of a demanded index; the proto file documents it.
 	minIndexKey = "conclave-min-index"
+	// keyIndexKey is that of the lower index that is enough for a key operation.
+	keyIndexKey = "conclave-key-index"
 	// requestIDKey is the metadata key of what a caller calls its request; the proto file documents it.
 	requestIDKey = "conclave-request-id"
 	// indexField is the field of every reply with the index of the state that it reflects.
@@ -49,35 +52,70 @@ func tokenOf(ctx context.Context) uint64 {
 	return token
 }
 
-// demanding adds what a call demands to its metadata.
-func (c *Client) demanding(ctx context.Context, method string) context.Context {
-	index := max(c.cfg.Token, tokenOf(ctx))
-	if !c.cfg.NoSession && !asIs[method] {
-		index = max(index, c.seen.Load())
-	}
-	if index == 0 {
-		return ctx
-	}
-	return metadata.AppendToOutgoingContext(ctx, minIndexKey, strconv.FormatUint(index, 10))
+// demand is the state that a call must be answered from.
+type demand struct {
+	index uint64
+	key   uint64 // the lower index that is enough for a key operation; 0: there is none
 }
 
-// saw remembers the index of a reply, or of a write that is committed and not everywhere in force.
-func (c *Client) saw(reply any, err error) {
-	index := uint64(0)
-	switch m, ok := reply.(proto.Message); {
-	case kind.Of(err) == kind.BarrierPending:
-		index, _ = strconv.ParseUint(kind.Metadata(err)[kind.MetaIndex], 10, 64) // none: nothing to remember
-	case err == nil && ok:
-		field := m.ProtoReflect().Descriptor().Fields().ByName(indexField)
-		if field != nil && field.Kind() == protoreflect.Uint64Kind && !field.IsList() {
-			index = m.ProtoReflect().Get(field).Uint()
+func (c *Client) demand(ctx context.Context, method string, request any) demand {
+	asked := max(c.cfg.Token, tokenOf(ctx))
+	if c.cfg.NoSession || asIs[method] {
+		return demand{index: asked}
+	}
+	d := demand{index: max(asked, c.seen.Load())}
+	if name, uses := usedKey(request); uses {
+		if enough := max(asked, c.byKey.enough(name), 1); enough < d.index {
+			d.key = enough
 		}
 	}
-	for {
-		old := c.seen.Load()
-		if index <= old || c.seen.CompareAndSwap(old, index) {
-			return
+	return d
+}
+
+// demanding adds what a call demands to its metadata.
+func (c *Client) demanding(ctx context.Context, method string) context.Context {
+	return c.demand(ctx, method, nil).headers(ctx)
+}
+
+func (d demand) headers(ctx context.Context) context.Context {
+	switch {
+	case d.key != 0:
+		return metadata.AppendToOutgoingContext(ctx, minIndexKey, strconv.FormatUint(d.index, 10), keyIndexKey, strconv.FormatUint(d.key, 10))
+	case d.index != 0:
+		return metadata.AppendToOutgoingContext(ctx, minIndexKey, strconv.FormatUint(d.index, 10))
+	}
+	return ctx
+}
+
+// saw remembers the index of a reply, or of a write that is committed and not everywhere in force. request may be nil.
+func (c *Client) saw(request, reply any, err error) {
+	index := uint64(0)
+	if kind.Of(err) == kind.BarrierPending {
+		index, _ = strconv.ParseUint(kind.Metadata(err)[kind.MetaIndex], 10, 64) // none: nothing to remember
+	} else if err == nil {
+		index = indexOf(reply)
+	}
+	if index != 0 {
+		c.byKey.saw(request, reply, index) // first, so that no call sees the index without it
+		raise(&c.seen, index)
+	}
+}
+
+func indexOf(reply any) uint64 {
+	switch m := reply.(type) {
+	case interface{ GetIndex() uint64 }:
+		return m.GetIndex()
+	case proto.Message: // a dynamic one
+		field := m.ProtoReflect().Descriptor().Fields().ByName(indexField)
+		if field != nil && field.Kind() == protoreflect.Uint64Kind && !field.IsList() {
+			return m.ProtoReflect().Get(field).Uint()
 		}
+	}
+	return 0
+}
+
+func raise(highest *atomic.Uint64, to uint64) {
+	for old := highest.Load(); old < to && !highest.CompareAndSwap(old, to); old = highest.Load() {
 	}
 }
 
@@ -91,6 +129,7 @@ func (c *Client) wentBack(ctx context.Context, err error) bool {
 		return false
 	}
 	if c.seen.CompareAndSwap(index, 0) {
+		c.byKey.forget()
 		c.cfg.Logger.WarnContext(ctx, "the cluster has gone back to an earlier state, as after a restore; changes that this client saw may be lost")
 	}
 	return true

@@ -107,7 +107,7 @@ func (w *watch) stream(ctx context.Context, e *endpoint) error {
 			break
 		}
 		watchdog.Reset(maxSilence)
-		w.client.saw(reply, nil)
+		w.client.saw(nil, reply, nil)
 		if !w.yield(reply, nil) {
 			w.stopped = true
 			return nil

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -54,20 +55,22 @@ const NoAction = "none"
 
 // Calls counts and times calls. It allocates only for the first call of a series.
 type Calls struct {
-	methods        map[string]method
+	methods        map[string]*method
 	ended, refused *prometheus.CounterVec
 	took           *prometheus.HistogramVec
+	other          method
 }
 
 type method struct {
 	service, name string
 	timed         bool
+	done          atomic.Pointer[doneSeries]
 }
 
 // NewCalls registers counters that know no method yet.
 func NewCalls(r prometheus.Registerer) *Calls {
 	c := &Calls{
-		methods: map[string]method{},
+		methods: map[string]*method{}, other: method{service: "other", name: "other"},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "conclave_calls_total", Help: "Calls that have ended, by gRPC and by HTTP. The outcome is OK or the kind of error.",
 		}, []string{"action", "service", "method", "outcome"}),
@@ -89,26 +92,66 @@ func NewCalls(r prometheus.Registerer) *Calls {
 // Add gives a method, "/package.Service/Method", series of its own; with a histogram if timed. Add all methods before the first call.
 func (c *Calls) Add(full string, timed bool) {
 	service, name, _ := strings.Cut(full[strings.LastIndex(full, ".")+1:], "/")
-	c.methods[full] = method{service, name, timed}
+	c.methods[full] = &method{service: service, name: name, timed: timed}
 }
 
 // Has reports whether a method was added.
-func (c *Calls) Has(full string) bool { return c.methods[full] != method{} }
+func (c *Calls) Has(full string) bool { return c.methods[full] != nil }
 
 // Count counts a call that has ended. The outcome is empty if it succeeded.
 func (c *Calls) Count(full, action string, outcome kind.Kind, took time.Duration) {
-	m, added := c.methods[full]
-	if !added { // such as a path that a stranger made up
-		m = method{service: "other", name: "other"}
+	if outcome == "" {
+		c.CountDone(full, action, 1, took)
+		return
 	}
-	action = cmp.Or(action, NoAction)
-	if outcome != "" {
-		if !outcome.Known() {
-			outcome = kind.Internal
-		}
+	if !outcome.Known() {
+		outcome = kind.Internal
+	}
+	m := c.method(full)
+	if m.timed || outcome != kind.Limit || m.service != "Crypto" { // a client that gets no stream makes unary calls, and loses nothing
 		c.refused.WithLabelValues(string(outcome)).Inc()
-	} else if m.timed {
-		c.took.WithLabelValues(action, m.service, m.name).Observe(took.Seconds())
 	}
-	c.ended.WithLabelValues(action, m.service, m.name, cmp.Or(string(outcome), "OK")).Inc()
+	c.ended.WithLabelValues(cmp.Or(action, NoAction), m.service, m.name, string(outcome)).Inc()
+}
+
+// CountDone counts n calls that have succeeded, and took so long together.
+func (c *Calls) CountDone(full, action string, n int, took time.Duration) {
+	m := c.method(full)
+	series := m.series(action)
+	if series == nil {
+		label := cmp.Or(action, NoAction)
+		series = &doneSeries{action: action, ended: c.ended.WithLabelValues(label, m.service, m.name, "OK")}
+		if m.timed {
+			series.took = c.took.WithLabelValues(label, m.service, m.name)
+		}
+		series.next = m.done.Load()
+		m.done.CompareAndSwap(series.next, series) // if another call was faster, the next one tries again
+	}
+	series.ended.Add(float64(n))
+	for each := took.Seconds() / float64(n); n > 0 && series.took != nil; n-- {
+		series.took.Observe(each)
+	}
+}
+
+func (c *Calls) method(full string) *method {
+	if m := c.methods[full]; m != nil {
+		return m
+	}
+	return &c.other // such as a path that a stranger made up
+}
+
+// doneSeries are the series of a method's successful calls with one action. Finding them by their labels would hash all of those.
+type doneSeries struct {
+	action string
+	ended  prometheus.Counter
+	took   prometheus.Observer // nil: the method is not timed
+	next   *doneSeries
+}
+
+func (m *method) series(action string) *doneSeries {
+	s := m.done.Load()
+	for s != nil && s.action != action {
+		s = s.next
+	}
+	return s
 }

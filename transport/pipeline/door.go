@@ -9,10 +9,13 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -25,14 +28,17 @@ type door struct {
 	node       string
 	methods    map[string]Method
 	awaitIndex func(context.Context, uint64) error
-	current    func(context.Context) (*fsm.State, error) // the leader's present state
-	known      func(policy.Principal) error              // to this node's own state
-	bind       func(ctx context.Context, serial string, certificate []byte) error
-	log        *slog.Logger
-	denials    *refusal.Log
-	record     *usage.Log // of refusals and reads
-	observer   observer
-	refused    atomic.Uint64 // see Pipeline.Refused
+	// awaitEither is control.Plane.AwaitIndexOr, and applied this node's index.
+	awaitEither func(ctx context.Context, index, enough uint64) error
+	applied     func() uint64
+	current     func(context.Context) (*fsm.State, error) // the leader's present state
+	known       func(policy.Principal) error              // to this node's own state
+	bind        func(ctx context.Context, serial string, certificate []byte) error
+	log         *slog.Logger
+	denials     *refusal.Log
+	record      *usage.Log // of refusals and reads
+	observer    observer
+	refused     atomic.Uint64 // see Pipeline.Refused
 }
 
 // What a call may carry beside its message: gRPC calls it metadata, HTTP headers. The SDK has the same constants; the proto file documents them.
@@ -41,6 +47,8 @@ const (
 	requestIDKey = "conclave-request-id"
 	// minIndexKey is the consistency token that the client demands.
 	minIndexKey = "conclave-min-index"
+	// keyIndexKey is a lower one that is enough for a use of a key.
+	keyIndexKey = "conclave-key-index"
 )
 
 // request is what a protocol knows of a call before the call is answered.
@@ -50,6 +58,9 @@ type request struct {
 	visitor   *visitor // who calls: of the connection, unless the request itself proves somebody, by a token or a login
 	requestID []string // values of requestIDKey
 	minIndex  []string // values of minIndexKey
+	// An item of a batch or a stream has those in itself. Its credential was settled by the outer call, which carries it.
+	item  *vaultpb.Item
+	outer *call
 }
 
 // call is the context in which a request is answered. One value holds all that the door adds, because each would be an allocation of its own.
@@ -59,6 +70,8 @@ type call struct {
 	use     usage.Call
 	refused atomic.Bool // see usage.Call
 	asked   policy.Asked
+	batch   *guard.Batch      // nil: each use is decided by itself
+	who     *policy.Principal // of a batch, which looks at the credential only now and then; else nil
 	// For gRPC's writer:
 	released []guard.Released
 	reply    any // if something was released
@@ -73,6 +86,10 @@ func (c *call) Value(key any) any {
 		return c
 	case key == (policy.AskedKey{}):
 		return &c.asked
+	case key == usage.CallKey:
+		return &c.use
+	case key == guard.BatchKey:
+		return c.batch
 	case key == guard.ExitKey && c.visitor.exit != nil:
 		return c
 	}
@@ -82,6 +99,9 @@ func (c *call) Value(key any) any {
 // Caller is the verified identity behind a call.
 func Caller(ctx context.Context) (policy.Principal, error) {
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		if c.who != nil {
+			return *c.who, nil
+		}
 		return c.visitor.principal()
 	}
 	return nobody.principal()
@@ -98,39 +118,23 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 			d.log.Error("a call panicked", "method", r.method, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = d.failed()
 		}
-		if denials[kind.Of(err)] {
-			d.denials.RefusedRequest(refusal.Request{
-				Method: r.method, Subject: r.subject, Caller: r.visitor.name, Serial: r.visitor.serial, Remote: r.visitor.remote, Err: err,
-			})
-			d.recordRefusal(c, r, err)
-			if kind.Of(err) != kind.NeedsApproval { // which is how a request is opened
-				d.refused.Add(1)
-			}
-		}
+		d.conclude(c, &r, err)
 	}()
-	id, err := requestName(r.requestID)
+	id, err := r.name()
 	if err != nil {
 		return d.explain(err)
 	}
 	if warrant.LooksLikeToken(r.subject) { // a refusal would put it into the logs
 		return d.explain(fmt.Errorf("%w: an API token was given in place of a name", control.ErrInvalid))
 	}
-	r.visitor.settle(ctx, d.current)
-	if r.visitor.unbound != nil {
-		if err := d.bind(ctx, r.visitor.serial, r.visitor.unbound); err != nil {
+	if r.outer == nil {
+		if err := d.settle(ctx, r.visitor); err != nil {
 			return d.explain(err)
-		}
-		if r.visitor.conn != nil { // it was counted among the unauthenticated connections
-			r.visitor.conn.adopt(r.visitor.who)
 		}
 	}
 	c.use = usage.Call{Door: r.visitor.door, Address: r.visitor.address, RequestID: id, Refused: &c.refused}
-	ctx = usage.WithCall(c, &c.use)
-	if m := d.methods[r.method]; m.Anonymous && !m.probe { // these catch up by themselves
-		r.minIndex = nil
-	}
-	if err = d.caughtUp(ctx, r.minIndex); err == nil {
-		err = do(ctx)
+	if err = d.caughtUp(c, &r); err == nil {
+		err = do(c)
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil { // something inside was stopped: this node is shutting down
 		err = control.ErrUnavailable
@@ -138,34 +142,92 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 	return d.explain(err)
 }
 
+// settle completes what is known of a credential that this node's state could not place.
+func (d *door) settle(ctx context.Context, v *visitor) error {
+	v.settle(ctx, d.current)
+	if v.unbound == nil {
+		return nil
+	}
+	if err := d.bind(ctx, v.serial, v.unbound); err != nil {
+		return err
+	}
+	if v.conn != nil { // it was counted among the unauthenticated connections
+		v.conn.adopt(v.who)
+	}
+	return nil
+}
+
+// conclude logs and records a request that was denied.
+func (d *door) conclude(c *call, r *request, err error) {
+	if err == nil || !denials[kind.Of(err)] {
+		return
+	}
+	d.denials.RefusedRequest(refusal.Request{
+		Method: r.method, Subject: r.subject, Caller: r.visitor.name, Serial: r.visitor.serial, Remote: r.visitor.remote, Err: err,
+	})
+	d.recordRefusal(c, *r, err)
+	if kind.Of(err) != kind.NeedsApproval { // which is how a request is opened
+		d.refused.Add(1)
+	}
+}
+
+// name is what the client calls the request.
+func (r *request) name() (string, error) {
+	switch {
+	case r.outer == nil:
+		return requestName(r.requestID)
+	case r.item.GetRequestId() == "":
+		return r.outer.use.RequestID, nil
+	}
+	return requestName([]string{r.item.GetRequestId()})
+}
+
 // caughtUp returns when this node has applied the index that a request demands, if it demands one. Strangers are refused first:
 // they may not make a node ask its leader.
-func (d *door) caughtUp(ctx context.Context, demanded []string) error {
-	index, err := minIndex(demanded)
-	if err != nil || index == 0 {
-		return err
+func (d *door) caughtUp(ctx context.Context, r *request) error {
+	index, err := minIndex(r.minIndex)
+	if index = max(index, r.item.GetMinIndex()); err == nil && (index == 0 || d.applied != nil && d.applied() >= index) {
+		return nil
 	}
-	if _, err := Caller(ctx); err != nil {
-		return err
+	m := d.methods[r.method]
+	if m.Anonymous && !m.probe { // these catch up by themselves
+		return nil
 	}
-	err = d.awaitIndex(ctx, index)
+	if err == nil {
+		_, err = Caller(ctx)
+	}
+	enough := r.item.GetKeyIndex()
+	if err == nil && r.item == nil && m.Cost == KeyUse {
+		enough, err = indexIn(keyIndexKey, metadata.ValueFromIncomingContext(ctx, keyIndexKey))
+	}
+	switch {
+	case err != nil:
+		return err
+	case enough != 0:
+		err = d.awaitEither(ctx, index, enough)
+	default:
+		err = d.awaitIndex(ctx, index)
+	}
 	if errors.Is(err, control.ErrInvalid) {
-		return kind.New(kind.InvalidArgument, err.Error(), map[string]string{kind.MetaNode: d.node, kind.MetaUnknownIndex: demanded[0]})
+		unknown := strconv.FormatUint(index, 10)
+		return kind.New(kind.InvalidArgument, err.Error(), map[string]string{kind.MetaNode: d.node, kind.MetaUnknownIndex: unknown})
 	}
 	return err
 }
 
 // minIndex decodes the values of the key: none, or one decimal number. 0 demands nothing.
-func minIndex(values []string) (uint64, error) {
+func minIndex(values []string) (uint64, error) { return indexIn(minIndexKey, values) }
+
+func indexIn(key string, values []string) (uint64, error) {
 	if len(values) == 0 {
 		return 0, nil
 	}
 	if len(values) > 1 {
-		return 0, fmt.Errorf("%w: %s is given %d times; give it once", control.ErrInvalid, minIndexKey, len(values))
+		return 0, fmt.Errorf("%w: %s is given %d times; give it once", control.ErrInvalid, key, len(values))
 	}
 	index, err := strconv.ParseUint(values[0], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s is %.40q; give the index of a reply, a decimal number below 2^64", control.ErrInvalid, minIndexKey, values[0])
+		return 0, fmt.Errorf("%w: %s is %.40q; give the index of a reply, a decimal number below 2^64", control.ErrInvalid, key, values[0])
 	}
 	return index, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -121,13 +122,17 @@ func (c *call) Leaves(r guard.Released) {
 
 // mayLeave asks the guard again about the results of a call. If it says no the connection ends: gRPC has promised the client a reply of this length.
 func (c *call) mayLeave() bool {
+	var last lease.Lease
 	for i := range c.released {
 		r := &c.released[i]
 		if err := r.Again(); err != nil {
 			c.visitor.exit.end(fmt.Errorf("%w: %w", errWithdrawn, err))
 			return false
 		}
-		c.visitor.exit.leaves(r.Lease())
+		if r.Lease() != last {
+			last = r.Lease()
+			c.visitor.exit.leaves(last)
+		}
 	}
 	return true
 }
@@ -135,7 +140,7 @@ func (c *call) mayLeave() bool {
 // codec is gRPC's own for protobuf, which has a say when the bytes of a reply are written.
 type codec struct {
 	encoding.CodecV2
-	backlog *backlog
+	memory *memory
 }
 
 // Marshal implements encoding.CodecV2.
@@ -143,20 +148,44 @@ func (c codec) Marshal(message any) (mem.BufferSlice, error) {
 	if out, ok := message.(outgoing); ok {
 		data, err := c.Marshal(out.reply)
 		if size := data.Len(); size > smallReply {
-			data[len(data)-1] = &counted{Buffer: data[len(data)-1], sent: c.backlog.add(out.to.name, size, out.to.exit.end)}
+			data[len(data)-1] = &counted{Buffer: data[len(data)-1], sent: c.memory.add(out.to, size)}
 		}
 		return data, err
 	}
 	answered, ok := message.(*call)
 	if !ok {
-		return c.CodecV2.Marshal(message)
+		return c.encode(message)
 	}
-	data, err := c.CodecV2.Marshal(answered.reply)
+	data, err := c.encode(answered.reply)
+	answered.reply = nil // the call stays in memory until the bytes are written
 	for i, b := range data {
 		data[i] = waiting{b, answered}
 	}
 	return data, err
 }
+
+// encode keeps a large reply out of gRPC's pool, whose next size after largestPooled is 1 MiB: such a reply would take far more
+// memory than it is counted for. The codec's signature needs any.
+func (c codec) encode(message any) (mem.BufferSlice, error) {
+	m, ok := message.(proto.Message)
+	if !ok {
+		return c.CodecV2.Marshal(message)
+	}
+	size, sized := proto.Size(m), proto.MarshalOptions{UseCachedSize: true}
+	if mem.IsBelowBufferPoolingThreshold(size) || size > largestPooled {
+		data, err := sized.MarshalAppend(make([]byte, 0, size), m)
+		return mem.BufferSlice{mem.SliceBuffer(data)}, err
+	}
+	pool := mem.DefaultBufferPool()
+	data := pool.Get(size)
+	if _, err := sized.MarshalAppend((*data)[:0], m); err != nil {
+		pool.Put(data)
+		return nil, err
+	}
+	return mem.BufferSlice{mem.NewBuffer(data, pool)}, nil
+}
+
+const largestPooled = 32 << 10
 
 // waiting is the bytes of a reply with results. gRPC's writer takes them from here when the client lets it write, and then at once.
 type waiting struct {

@@ -180,7 +180,7 @@ func ample() *rates { return newRates("n7", 1000, fsm.New().State, everybody) }
 
 // TestUnreadRepliesAreBounded: what was written counts no more, and who has most of the rest loses a connection.
 func TestUnreadRepliesAreBounded(t *testing.T) {
-	c := codec{encoding.GetCodecV2("proto"), newBacklog(35 << 10)}
+	c := codec{encoding.GetCodecV2("proto"), newMemory("n7", 35<<10)}
 	var ended []string
 	send := func(to string) mem.BufferSlice {
 		data, err := c.Marshal(outgoing{&vaultpb.EncryptReply{Ciphertext: make([]byte, 10<<10)}, &visitor{name: to, exit: &exit{end: func(error) { ended = append(ended, to) }}}})
@@ -198,8 +198,8 @@ func TestUnreadRepliesAreBounded(t *testing.T) {
 	}
 	send("deaf")
 	send("reader").Free()
-	if unread.Free(); fmt.Sprint(ended) != "[deaf]" || c.backlog.bytes>>10 != 20 {
-		t.Errorf("ended: %v; %d bytes are counted", ended, c.backlog.bytes)
+	if unread.Free(); fmt.Sprint(ended) != "[deaf]" || c.memory.bytes>>10 != 20 {
+		t.Errorf("ended: %v; %d bytes are counted", ended, c.memory.bytes)
 	}
 }
 

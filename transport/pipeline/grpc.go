@@ -23,11 +23,24 @@ import (
 func (s *Pipeline) unary(ctx context.Context, message any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 	err = s.door.answer(ctx, received(ctx, info.FullMethod, subjectOf(message)), func(ctx context.Context) (err error) {
 		asked, _ := message.(proto.Message)
-		done, err := s.receive(ctx, s.door.methods[info.FullMethod], asked)
+		m := s.door.methods[info.FullMethod]
+		if !inProcess(ctx) { // else its protocol counts it
+			if size := proto.Size(asked); size > smallReply {
+				free, err := s.memory.hold(visitorOf(ctx), size)
+				if err != nil {
+					return err
+				}
+				defer free()
+			}
+		}
+		done, err := s.receive(ctx, m, asked)
 		if err != nil {
 			return err
 		}
 		defer done()
+		if m.Cost == Items {
+			ctx = context.WithValue(ctx, pipelineKey{}, s)
+		}
 		if reply, err = handle(ctx, message); err == nil {
 			err = s.door.recordRead(ctx, info.FullMethod, message)
 		}
@@ -54,7 +67,7 @@ func (s *Pipeline) receive(ctx context.Context, m Method, message proto.Message)
 			err = s.door.known(who)
 		}
 	}
-	if err == nil {
+	if err == nil && m.Cost != Items { // which have no dates
 		err = checkDates(message)
 	}
 	if err != nil {
@@ -105,6 +118,9 @@ func checkAskedDates(m protoreflect.Message) error {
 // stream is unary for calls that answer with a stream. The tap bounds their time: a reader that does not read ends with it.
 func (s *Pipeline) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	return s.door.answer(stream.Context(), received(stream.Context(), info.FullMethod, ""), func(ctx context.Context) error {
+		if s.door.methods[info.FullMethod].Cost == Items { // each item is charged, and reads nothing
+			return handle(srv, admitted{stream, context.WithValue(ctx, pipelineKey{}, s)})
+		}
 		requests := &chargedStream{ServerStream: admitted{stream, ctx}, pipeline: s, method: s.door.methods[info.FullMethod]}
 		defer requests.finish()
 		err := handle(srv, &recordedStream{ServerStream: requests, door: s.door, method: info.FullMethod})
@@ -143,7 +159,10 @@ func (s *chargedStream) finish() {
 
 // received is what gRPC knows of a call.
 func received(ctx context.Context, method, subject string) request {
-	return request{method, subject, visitorOf(ctx), metadata.ValueFromIncomingContext(ctx, requestIDKey), metadata.ValueFromIncomingContext(ctx, minIndexKey)}
+	return request{
+		method: method, subject: subject, visitor: visitorOf(ctx),
+		requestID: metadata.ValueFromIncomingContext(ctx, requestIDKey), minIndex: metadata.ValueFromIncomingContext(ctx, minIndexKey),
+	}
 }
 
 // admitted is a stream in the context that the door made.
@@ -162,6 +181,9 @@ func (a admitted) SendMsg(m any) error {
 	}
 	if c, ok := a.ctx.Value(callKey{}).(*call); ok && len(c.released) > 0 {
 		m, c.released = &call{Context: c.Context, visitor: c.visitor, released: c.released, reply: m}, nil
+	}
+	if v := visitorOf(a.ctx); v.exit != nil && !inProcess(a.ctx) {
+		m = outgoing{m, v}
 	}
 	return a.ServerStream.SendMsg(m)
 }

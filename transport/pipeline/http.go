@@ -92,11 +92,18 @@ func (s *Pipeline) serveHTTP(route Route, w http.ResponseWriter, r *http.Request
 		request.Authorization = route.Authorization(r)
 	}
 	err := s.Run(r.Context(), request, func(ctx context.Context) error {
+		if size := bodyMemory(r); size > 4*smallReply {
+			free, err := s.memory.hold(visitorOf(ctx), size)
+			if err != nil {
+				return err
+			}
+			defer free()
+		}
 		if err := readBody(w, r); err != nil {
 			return err
 		}
 		r := r.WithContext(ctx)
-		route.Handler.ServeHTTP(releasing{w, r}, r)
+		route.Handler.ServeHTTP(releasing{w, r, s.memory}, r)
 		return nil
 	})
 	if err != nil {
@@ -108,11 +115,30 @@ func (s *Pipeline) serveHTTP(route Route, w http.ResponseWriter, r *http.Request
 type releasing struct {
 	http.ResponseWriter
 	request *http.Request
+	memory  *memory
 }
 
 // Write implements http.ResponseWriter.
-func (w releasing) Write(p []byte) (int, error) {
-	return Release(w.request.Context(), w.ResponseWriter, p)
+func (w releasing) Write(p []byte) (n int, err error) {
+	ctx := w.request.Context()
+	if len(p) <= tlsRecord/4 {
+		return Release(ctx, w.ResponseWriter, p)
+	}
+	v := visitorOf(ctx)
+	if len(p) > largestPooled { // a smaller one fits into the socket's buffer
+		defer w.memory.add(v, len(p))()
+	}
+	if v.conn == nil {
+		return Release(ctx, w.ResponseWriter, p)
+	}
+	err = v.conn.gather(func() error {
+		n, err = Release(ctx, w.ResponseWriter, p)
+		if err == nil && w.Header().Get("Content-Length") != "" { // else a flush would make the answer chunked
+			err = http.NewResponseController(w.ResponseWriter).Flush()
+		}
+		return err
+	})
+	return n, err
 }
 
 // Unwrap is for http.ResponseController.

@@ -108,6 +108,21 @@ func (f *inFlight) take(t taken) error {
 	return nil
 }
 
+// takeSpare takes a slot for work that could also wait. It leaves half of the client's slots, and of all, to calls.
+func (f *inFlight) takeSpare(t taken) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	spare := func() bool { return f.calls.of[t.who.name] < f.calls.each/2 && f.calls.taken < f.calls.all/2 }
+	if !spare() {
+		if f.giveEnded(); !spare() {
+			return false
+		}
+	}
+	f.calls.count(t.who)
+	f.taken = append(f.taken, t)
+	return true
+}
+
 // makeRoom gives a call that must get through a place, by ending a connection of somebody else; mu is held. An administrator or custodian with few calls takes it from
 // the identity that has most, so no administrator can block his own dismissal. A health check takes it from a stranger, and so does a stranger: see greediest.
 func (f *inFlight) makeRoom(t taken) bool {

@@ -3,12 +3,15 @@ package pipeline
 import (
 	"context"
 	"io"
+	"reflect"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // inside is a connection to this very node, for doors that translate another protocol into calls of the API: rest and transit. Who calls is in the context, as for a call by gRPC,
@@ -40,22 +43,33 @@ func (c inside) Invoke(ctx context.Context, method string, args, reply any, _ ..
 	if !ok || m.unary == nil {
 		return status.Errorf(codes.Unimplemented, "there is no unary method %s", method)
 	}
-	answer, err := m.unary(m.service, arriving(ctx), func(into any) error { return hand(into, args) }, c.server.unary)
+	pass := hand
+	if cost := c.server.door.methods[method].Cost; cost == Items || method == vaultpb.Crypto_Encrypt_FullMethodName ||
+		method == vaultpb.Crypto_Decrypt_FullMethodName {
+		pass = lend
+	}
+	answer, err := m.unary(m.service, arriving(ctx), func(into any) error { return pass(into, args) }, c.server.unary)
 	if err != nil {
 		return err
 	}
-	return leave(ctx, reply, answer)
+	if answer, err = unwrap(ctx, answer); err != nil {
+		return err
+	}
+	return pass(reply, answer)
 }
 
-// leave hands an answer on. If there is a result of a key in it, the guard is asked again when it is written.
-func leave(ctx context.Context, into, answer any) error {
+// unwrap returns the message of an answer. If there is a result of a key in it, the guard is asked again when it is written.
+func unwrap(ctx context.Context, answer any) (any, error) {
 	if used, ok := answer.(*call); ok {
-		if err := departs(ctx, used); err != nil {
-			return err
-		}
-		answer = used.reply
+		return used.reply, departs(ctx, used)
 	}
-	return hand(into, answer)
+	return answer, nil
+}
+
+// lend is hand without a copy of what the fields refer to. It is for large messages that nobody changes or keeps.
+func lend(into, from any) error {
+	reflect.ValueOf(into).Elem().Set(reflect.ValueOf(from).Elem())
+	return nil
 }
 
 func hand(into, from any) error {
@@ -100,7 +114,11 @@ func (s *insideStream) SendMsg(m any) error        { s.asked <- m; return nil }
 func (s *insideStream) RecvMsg(into any) error {
 	select {
 	case m := <-s.answers:
-		return leave(s.ctx, into, m)
+		m, err := unwrap(s.ctx, m)
+		if err != nil {
+			return err
+		}
+		return hand(into, m)
 	case <-s.ended:
 		if s.err != nil {
 			return s.err

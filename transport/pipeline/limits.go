@@ -14,9 +14,19 @@ const (
 	maxBody = maxRequest / 3 * 4
 	// MaxReply leaves room around the largest page of records (2 MiB).
 	MaxReply = 8 << 20
-	// maxUnsent bounds the replies that wait for their readers, together. Those up to smallReply are not counted: maxStreams bounds them for each connection.
-	maxUnsent  = 256 << 20
-	smallReply = 1 << 10
+	// maxItemFields is maxFields for the items of a batch or a stream's message, together.
+	maxItemFields = 4 * maxFields
+	// defaultMemory is Config.Memory. Messages up to smallReply are not counted: maxStreams bounds them for each connection.
+	defaultMemory = 256 << 20
+	smallReply    = 1 << 10
+	// streamBytes is what a stream of items can hold: its window, and the message whose items wait.
+	streamBytes = window + maxRequest
+	// A stream sends its replies when it has maxAnswers or maxAnswerBytes of them, when no item waits, or after maxAnswerWait.
+	maxAnswers     = 256
+	maxAnswerBytes = 128 << 10
+	maxAnswerWait  = time.Millisecond
+	// streamsOwnWorkers need no slot, so that one slow item does not stop a stream on a busy node.
+	streamsOwnWorkers = 3
 	// window is what a client may send ahead of the server's reading. It is fixed: gRPC's search for a better one costs a ping, there and back, for each call.
 	window = maxRequest
 	// maxHeaderBytes bounds the headers of a request: gRPC's own take some hundred bytes.
@@ -42,8 +52,8 @@ const (
 	// maxStrangers bounds connections, and calls, of all certificates together that this node's state does not know: revoked ones, forged ones, and
 	// those that were issued a moment ago.
 	maxStrangers = 64
-	// defaultCapacity is the part of the machine's cores that clients' calls get. The rest is for raft, leases and what administrators order.
-	defaultCapacity = 0.75
+	// DefaultCapacity is the part of the machine's cores that clients' calls get. The rest is for raft, leases and what administrators order.
+	DefaultCapacity = 0.75
 	// maxTurn is how long a call waits for its caller's share of the node's time before it is refused.
 	maxTurn = time.Second
 	// shareMemory is how long an identity that has stopped calling still counts among those who share.

@@ -51,6 +51,8 @@ const (
 	KeyUse
 	// KeyGeneration costs what it takes to generate a key, or a new version of the named one.
 	KeyGeneration
+	// Items carries key uses that are charged one by one: see RunBatch and RunStream.
+	Items
 	free
 )
 

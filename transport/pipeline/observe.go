@@ -67,7 +67,7 @@ func (o *observer) end(seen observation, r *request, err error) {
 	}
 	o.calls.Count(r.method, action, outcome, time.Since(o.start)-seen.began)
 	if seen.span != nil {
-		id, _ := requestName(r.requestID)
+		id, _ := r.name()
 		failed := err != nil && outcome.HTTP() >= http.StatusInternalServerError // to OpenTelemetry a caller's mistake is no error of the server
 		seen.span.End(failed, "rpc.method", r.method[1:], "conclave.action", action, "conclave.protocol", r.visitor.door, "conclave.request_id", id, "conclave.refusal", string(outcome))
 	}

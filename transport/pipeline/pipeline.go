@@ -39,6 +39,8 @@ type Config struct {
 	AllowTLS12 bool
 	// Capacity is how many cores' worth of work clients get, together; 0: three quarters of the machine's.
 	Capacity float64
+	// Memory bounds clients' large requests, unread replies and streams together, in bytes; 0: 256 MiB.
+	Memory int
 	// Metrics gets the pipeline's numbers.
 	Metrics *prometheus.Registry
 	// Tracer gets the spans of calls, and whoever opened it closes it; nil: tracing is off.
@@ -57,15 +59,20 @@ type Pipeline struct {
 	within    inside
 	inFlight  *inFlight
 	rates     *rates
+	memory    *memory
 	door      *door
 	refusals  *refusal.Log // of connections
+
+	stopping context.Context // ends when Serve begins to stop
+	stop     context.CancelFunc
 }
 
 // New makes a pipeline; it starts nothing. It panics if an RPC has no row in api.Methods.
 func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	s, control := &Pipeline{cfg: cfg, api: api, health: health}, cfg.Vault.Control
 	s.door = &door{
-		node: cfg.Node, methods: maps.Clone(healthMethods), awaitIndex: control.AwaitIndex, current: control.Current, known: control.Known,
+		node: cfg.Node, methods: maps.Clone(healthMethods), awaitIndex: control.AwaitIndex, awaitEither: control.AwaitIndexOr,
+		applied: control.Applied, current: control.Current, known: control.Known,
 		record: cfg.Vault.Uses.Log(), log: cfg.Logger, denials: refusal.NewRequests(cfg.Logger, "api"), bind: cfg.Vault.Members.Bind,
 	}
 	maps.Copy(s.door.methods, reflectionMethods)
@@ -77,7 +84,9 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 		}
 	}
 	s.inFlight = newInFlight(cfg.Node, s.refusals, control.Known)
-	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, defaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
+	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, DefaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
+	s.memory = newMemory(cfg.Node, cmp.Or(cfg.Memory, defaultMemory))
+	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.within = inside{s, make(map[string]insideMethod)}
 	api.Register(s.within, s.within)
 	for name := range s.within.methods {
@@ -138,6 +147,7 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 	})
 	all.Go(func() error {
 		<-ctx.Done()
+		s.stop()
 		defer time.AfterFunc(stopTimeout, rpc.Stop).Stop()
 		rpc.GracefulStop()
 		return nil
@@ -153,13 +163,13 @@ func (s *Pipeline) greeter(alpn []string, others map[string]*handover) greeter {
 	if s.cfg.AllowTLS12 {
 		allowTLS12(config)
 	}
-	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, control.Clock.Known}
+	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, clock(control.Clock.Known).kept()}
 }
 
 // newGRPC makes grpc-go's own server: behind net/http a call would cost more than twice as much.
 func (s *Pipeline) newGRPC(g greeter) *grpc.Server {
 	rpc := grpc.NewServer(
-		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2(proto.Name), newBacklog(maxUnsent)}),
+		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2(proto.Name), s.memory}),
 		grpc.Creds(g),
 		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(MaxReply), grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window),

@@ -125,6 +125,7 @@ type apiConn struct {
 	evicted    error         // under port.mu, as what follows: why it lost its place before it had proved anything
 	closed     bool
 	exit       *exit
+	gathered   gathered
 	visitor    *visitor // nil until the handshake is over
 	client     client
 	holder     policy.Principal // by whose credential it has a client's place
@@ -216,8 +217,8 @@ func (c *apiConn) unseat() {
 	}
 }
 
-// Write implements net.Conn. It is below TLS, so what it lets pass is in the system's hands.
-func (c *apiConn) Write(p []byte) (int, error) {
+// writeOut is below TLS, so what it lets pass is in the system's hands.
+func (c *apiConn) writeOut(p []byte) (int, error) {
 	if !c.exit.open() {
 		c.exit.end(errLate)
 		return 0, errLate

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
@@ -31,13 +30,7 @@ type rates struct {
 	shares map[fsm.Actor]*share
 	swept  time.Time
 	lanes  map[fsm.Actor]*lane
-	width  int64 // of a lane
-}
-
-// lane is the dear calls of one identity.
-type lane struct {
-	running *semaphore.Weighted
-	calls   int // that run or wait
+	cores  float64
 }
 
 type share struct {
@@ -48,7 +41,7 @@ type share struct {
 func newRates(node string, cores float64, state func() *fsm.State, known func(policy.Principal) error) *rates {
 	half := cores * 1e6 / 2
 	return &rates{
-		lanes: map[fsm.Actor]*lane{}, width: max(1, int64(cores)),
+		lanes: map[fsm.Actor]*lane{}, cores: cores,
 		node: node, state: state, known: known, pool: rate.NewLimiter(rate.Limit(half), max(int(half), int(maxCost.Microseconds()))), shares: map[fsm.Actor]*share{},
 	}
 }
@@ -110,7 +103,9 @@ const (
 	byteCost = 3 * time.Nanosecond
 	listCost = 2 * time.Millisecond // of a call that reads many records, or asks the other nodes
 	maxCost  = time.Second
-	// Of calls from dearCost on, one identity runs one at a time for each whole core of the capacity.
+	// An item costs less than a call, which also covers a signature on the common curves.
+	batchedCost, streamedCost, curveCost = time.Microsecond, 4 * time.Microsecond, 15 * time.Microsecond
+	// Calls from dearCost on run in their identity's lane.
 	dearCost = 400 * time.Microsecond
 )
 
@@ -129,14 +124,18 @@ var algorithmCosts = []struct {
 
 // costOf estimates a request. Whatever else administrators and custodians order is free, so a revocation or an unseal never waits here.
 func costOf(s *fsm.State, p policy.Principal, who client, work Cost, message proto.Message) time.Duration {
+	if work == Items {
+		return callCost
+	}
 	cost := callCost + time.Duration(proto.Size(message))*byteCost
-	uses := work == KeyUse
 	algorithm := ""
 	var key *fsm.Key
 	switch create, creates := message.(*vaultpb.CreateKeyRequest); {
 	case creates:
 		algorithm = create.GetAlgorithm()
-	case uses || work == KeyGeneration:
+	case work == KeyUse:
+		return cost + useCost(s, p, subjectOf(message))
+	case work == KeyGeneration:
 		if key = s.KeyRecord(fsm.KeyName(subjectOf(message))); key != nil {
 			algorithm = key.Algorithm
 		}
@@ -146,15 +145,28 @@ func costOf(s *fsm.State, p policy.Principal, who client, work Cost, message pro
 		return cost + listCost
 	}
 	for _, a := range algorithmCosts {
-		switch {
-		case !strings.Contains(algorithm, a.name):
-		case !uses && (who.officer || key == nil || policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil):
+		if strings.Contains(algorithm, a.name) && (who.officer || key == nil || sees(s, p, key)) {
 			cost += a.generate
-		case uses && policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil: // else the wait would tell that the key exists
-			cost += a.use
 		}
 	}
 	return cost
+}
+
+// useCost is what the algorithm of a key adds to a use.
+func useCost(s *fsm.State, p policy.Principal, name string) time.Duration {
+	if key := s.KeyRecord(fsm.KeyName(name)); key != nil {
+		for _, a := range algorithmCosts {
+			if strings.Contains(key.Algorithm, a.name) && sees(s, p, key) {
+				return a.use
+			}
+		}
+	}
+	return 0
+}
+
+// sees reports whether a key's cost may be charged: else the wait would tell that the key exists.
+func sees(s *fsm.State, p policy.Principal, key *fsm.Key) bool {
+	return policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil
 }
 
 // charge has a call wait for its caller's turn. Unless it fails, the caller calls done when the work is over.
@@ -165,7 +177,11 @@ func (r *rates) charge(ctx context.Context, m Method, message proto.Message) (do
 	if m.CostOf != nil {
 		work = m.CostOf(message)
 	}
-	cost := costOf(r.state(), p, who, work, message)
+	return r.chargeFor(ctx, who, work, costOf(r.state(), p, who, work, message))
+}
+
+// chargeFor is charge for work whose cost is known.
+func (r *rates) chargeFor(ctx context.Context, who client, work Cost, cost time.Duration) (done func(), err error) {
 	if cost > 0 {
 		err = r.pay(ctx, who.name, cost)
 	}
@@ -182,28 +198,4 @@ func (r *rates) charge(ctx context.Context, m Method, message proto.Message) (do
 			leave()
 		}
 	}, nil
-}
-
-// begin waits until few dear calls of an identity run. Go's scheduler has no priorities, so each one that runs is ahead of a heartbeat.
-func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err error) {
-	r.mu.Lock()
-	l := r.lanes[who]
-	if l == nil {
-		l = &lane{running: semaphore.NewWeighted(r.width)}
-		r.lanes[who] = l
-	}
-	l.calls++
-	r.mu.Unlock()
-	leave := func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if l.calls--; l.calls == 0 {
-			delete(r.lanes, who)
-		}
-	}
-	if err := l.running.Acquire(ctx, 1); err != nil {
-		leave()
-		return nil, err
-	}
-	return func() { l.running.Release(1); leave() }, nil
 }

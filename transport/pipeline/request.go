@@ -48,6 +48,9 @@ type departure struct{ calls []*call }
 
 type departureKey struct{}
 
+// inProcess reports whether a call is made by a protocol, inside Run.
+func inProcess(ctx context.Context) bool { return ctx.Value(departureKey{}) != nil }
+
 // departs leaves a call's results for Release. Outside Run nothing would check them again, so they are refused.
 func departs(ctx context.Context, used *call) error {
 	d, ok := ctx.Value(departureKey{}).(*departure)

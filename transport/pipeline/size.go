@@ -3,7 +3,6 @@ package pipeline
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"net/http"
 
 	"google.golang.org/grpc/mem"
@@ -12,12 +11,16 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // An empty item of a list takes two bytes on the wire, and a hundred in memory. So the fields of a request are counted before it is decoded.
 
-var errTooManyFields = kind.New(kind.Limit, fmt.Sprintf("the request has more than %d fields and list items; split it into several",
-	maxFields), nil)
+var errTooManyFields = tooManyFields(maxFields)
+
+func tooManyFields(limit int) error {
+	return kind.New(kind.Limit, fmt.Sprintf("the request has more than %d fields and list items; split it into several", limit), nil)
+}
 
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, into any) error {
@@ -27,8 +30,12 @@ func (c codec) Unmarshal(data mem.BufferSlice, into any) error {
 	}
 	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer whole.Free()
-	if fieldsLeft(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxFields) < 0 {
-		return errTooManyFields
+	budget, refusal := maxFields, errTooManyFields
+	if _, items := m.(*vaultpb.BatchRequest); items {
+		budget, refusal = maxItemFields, tooManyFields(maxItemFields)
+	}
+	if fieldsLeft(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), budget) < 0 {
+		return refusal
 	}
 	return proto.Unmarshal(whole.ReadOnlyData(), m)
 }
@@ -58,13 +65,27 @@ func fieldsLeft(wire []byte, of protoreflect.MessageDescriptor, budget int) int 
 
 // readBody reads a request's JSON within both limits, and leaves it for the handler. Commas in texts are counted too, so there is room for those.
 func readBody(w http.ResponseWriter, r *http.Request) error {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err != nil {
+	read := body{bytes.NewBuffer(make([]byte, 0, max(0, min(r.ContentLength, maxBody))+bytes.MinRead))}
+	if _, err := read.ReadFrom(http.MaxBytesReader(w, r.Body, maxBody)); err != nil {
 		return kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
-	if bytes.Count(body, []byte(",")) > 2*maxFields {
+	if bytes.Count(read.Bytes(), []byte(",")) > 2*maxFields {
 		return errTooManyFields
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.Body = read
 	return nil
+}
+
+// body is a request's body in memory. A handler may take it without a copy, by Bytes.
+type body struct{ *bytes.Buffer }
+
+// Close implements io.Closer.
+func (body) Close() error { return nil }
+
+// bodyMemory is what an HTTP request takes while it is answered: its text, what that decodes to, and an answer of the same size.
+func bodyMemory(r *http.Request) int {
+	if r.ContentLength < 0 { // it does not say
+		return maxBody
+	}
+	return 4 * int(min(r.ContentLength, maxBody))
 }

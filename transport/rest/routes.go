@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 
@@ -133,6 +134,13 @@ func checkData(request proto.Message) error {
 		data = r.Data
 	case *vaultpb.EncryptRequest:
 		data = r.Plaintext
+	case *vaultpb.BatchRequest:
+		for i, item := range r.GetItems() {
+			if _, inner := item.Call(); checkData(inner) != nil {
+				return fmt.Errorf("item %d: %w", i, checkData(inner))
+			}
+		}
+		return nil
 	default:
 		return nil
 	}

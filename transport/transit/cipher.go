@@ -61,34 +61,39 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 	if err := asAsked(ctx, r); err != nil {
 		return nil, err
 	}
-	return r.each(ctx, http.StatusBadRequest, func(p *params) (object, error) {
-		req := &vaultpb.EncryptRequest{Name: r.key(), Plaintext: p.needed("plaintext"), Version: cmp.Or(p.number("key_version"), version)}
-		if req.Context, req.Bare = p.binding(); p.err != nil {
-			return nil, p.err
-		}
-		reply, err := r.crypto.Encrypt(ctx, req)
-		if is(err, kind.NotFound) && fresh != nil && req.Version == 0 && strings.HasPrefix(fresh.Algorithm, "aes-") {
-			if req.Context == nil && (convergent || fresh.Labels != nil) {
-				return nil, invalid("missing 'context' for key derivation: a derived or convergent key needs one, so no key was created")
+	key, made := r.key(), false
+	return operation[*vaultpb.EncryptRequest, *vaultpb.EncryptReply]{
+		failed: http.StatusBadRequest, call: r.crypto.Encrypt,
+		ask: func(p *params) *vaultpb.EncryptRequest {
+			req := &vaultpb.EncryptRequest{Name: key, Plaintext: p.needed("plaintext"), Version: cmp.Or(p.number("key_version"), version)}
+			req.Context, req.Bare = p.binding()
+			return req
+		},
+		answer: func(_ *params, req *vaultpb.EncryptRequest, reply *vaultpb.EncryptReply, err error) (result, error) {
+			if is(err, kind.NotFound) && fresh != nil && req.Version == 0 && strings.HasPrefix(fresh.Algorithm, "aes-") {
+				if req.Context == nil && (convergent || fresh.Labels != nil) {
+					return result{}, invalid("missing 'context' for key derivation: a derived or convergent key needs one, so no key was created")
+				}
+				if req.Context != nil && !convergent {
+					fresh.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
+				}
+				_, refused := r.keys.CreateKey(ctx, fresh)
+				if is(refused, kind.AlreadyExists) { // somebody was faster
+					refused = asAsked(ctx, r)
+				}
+				if fresh, made = nil, refused == nil; !made && !is(refused, kind.Denied) {
+					err = refused
+				}
 			}
-			if req.Context != nil && !convergent {
-				fresh.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
-			}
-			_, made := r.keys.CreateKey(ctx, fresh)
-			if is(made, kind.AlreadyExists) { // somebody was faster
-				made = asAsked(ctx, r)
-			}
-			if fresh = nil; made == nil {
+			if made && is(err, kind.NotFound) {
 				reply, err = r.crypto.Encrypt(ctx, req)
-			} else if !is(made, kind.Denied) {
-				err = made
 			}
-		}
-		if is(err, kind.InvalidArgument) && strings.Contains(r.algorithmOf(ctx), "rsa-") {
-			err = invalid("%s; an RSA key either signs or encrypts, and one that encrypts has a type such as rsa-2048-oaep", textOf(err))
-		}
-		return sealed(reply), err
-	})
+			if is(err, kind.InvalidArgument) && strings.Contains(r.algorithmOf(ctx), "rsa-") {
+				err = invalid("%s; an RSA key either signs or encrypts, and one that encrypts has a type such as rsa-2048-oaep", textOf(err))
+			}
+			return sealed(reply.GetVersion(), reply.GetCiphertext()), err
+		},
+	}.each(ctx, r)
 }
 
 func (r *request) algorithmOf(ctx context.Context) string {
@@ -96,27 +101,28 @@ func (r *request) algorithmOf(ctx context.Context) string {
 	return k.GetAlgorithm()
 }
 
-func sealed(reply interface {
-	GetVersion() uint32
-	GetCiphertext() []byte
-}) object {
-	return object{"ciphertext": versioned(reply.GetVersion(), reply.GetCiphertext(), std), "key_version": reply.GetVersion()}
+func sealed(version uint32, ciphertext []byte) result {
+	return result{name: "ciphertext", value: ciphertext, encoding: std, version: version, keyVersion: true}
 }
 
 func (r *request) decrypt(ctx context.Context) (any, error) {
-	return r.each(ctx, http.StatusBadRequest, func(p *params) (object, error) {
-		req := &vaultpb.DecryptRequest{Name: r.key()}
-		req.Version, req.Ciphertext = p.versioned("ciphertext", std)
-		if req.Context, req.Bare = p.binding(); p.err != nil {
-			return nil, p.err
-		}
-		reply, err := r.crypto.Decrypt(ctx, req)
-		if is(err, kind.NotVerified) && req.Context != nil && r.cameOver(ctx, req.Version) { // grants are asked anew, and see no context
-			req.Context, req.Bare = nil, &vaultpb.Bare{AssociatedData: p.bytes("associated_data")}
-			reply, err = r.crypto.Decrypt(ctx, req)
-		}
-		return object{"plaintext": std.EncodeToString(reply.GetPlaintext())}, err
-	})
+	key := r.key()
+	return operation[*vaultpb.DecryptRequest, *vaultpb.DecryptReply]{
+		failed: http.StatusBadRequest, call: r.crypto.Decrypt,
+		ask: func(p *params) *vaultpb.DecryptRequest {
+			req := &vaultpb.DecryptRequest{Name: key}
+			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
+			req.Context, req.Bare = p.binding()
+			return req
+		},
+		answer: func(p *params, req *vaultpb.DecryptRequest, reply *vaultpb.DecryptReply, err error) (result, error) {
+			if is(err, kind.NotVerified) && req.Context != nil && r.cameOver(ctx, req.Version) { // grants are asked again, and see no context
+				req.Context, req.Bare = nil, &vaultpb.Bare{AssociatedData: p.bytes("associated_data")}
+				reply, err = r.crypto.Decrypt(ctx, req)
+			}
+			return result{name: "plaintext", value: reply.GetPlaintext(), encoding: std}, err
+		},
+	}.each(ctx, r)
 }
 
 // cameOver reports whether Vault may have encrypted with a version. It ignores the context of a key that is not derived.
@@ -128,16 +134,19 @@ func (r *request) cameOver(ctx context.Context, version uint32) bool {
 }
 
 func (r *request) rewrap(ctx context.Context) (any, error) {
-	version := r.number("key_version")
-	return r.each(ctx, http.StatusOK, func(p *params) (object, error) {
-		req := &vaultpb.RewrapRequest{Name: r.key(), ToVersion: cmp.Or(p.number("key_version"), version)}
-		req.Version, req.Ciphertext = p.versioned("ciphertext", std)
-		if req.Context, req.Bare = p.binding(); p.err != nil {
-			return nil, p.err
-		}
-		reply, err := r.crypto.Rewrap(ctx, req)
-		return sealed(reply), err
-	})
+	key, version := r.key(), r.number("key_version")
+	return operation[*vaultpb.RewrapRequest, *vaultpb.RewrapReply]{
+		failed: http.StatusOK, call: r.crypto.Rewrap,
+		ask: func(p *params) *vaultpb.RewrapRequest {
+			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version)}
+			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
+			req.Context, req.Bare = p.binding()
+			return req
+		},
+		answer: func(_ *params, _ *vaultpb.RewrapRequest, reply *vaultpb.RewrapReply, err error) (result, error) {
+			return sealed(reply.GetVersion(), reply.GetCiphertext()), err
+		},
+	}.each(ctx, r)
 }
 
 func (r *request) dataKey(ctx context.Context) (any, error) {
@@ -155,7 +164,7 @@ func (r *request) dataKey(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	reply, err := r.crypto.GenerateDataKey(ctx, req)
-	answer := sealed(reply)
+	answer := object{"ciphertext": versioned(reply.GetVersion(), reply.GetCiphertext(), std), "key_version": reply.GetVersion()}
 	if r.parts[0] == "plaintext" {
 		answer["plaintext"] = std.EncodeToString(reply.GetPlaintext())
 	}

@@ -3,7 +3,6 @@ package transit
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -17,8 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/conclave-vault/conclave/transport/kind"
+	"unsafe"
 )
 
 // params are those of a request, or of one item of a batch. Clients write numbers and truths as texts, too.
@@ -26,6 +24,7 @@ import (
 type params struct {
 	values map[string]any
 	read   map[string]bool
+	fields []field // in place of both, for an item that readPlain has read
 	err    error
 }
 
@@ -43,9 +42,13 @@ func readParams(r *http.Request) (*params, error) {
 		delete(values, "list")
 		return newParams(values), nil
 	}
-	text, err := io.ReadAll(r.Body)
+	text, err := bodyOf(r)
 	if err == nil && isForm(r, text) {
 		return readForm(text)
+	}
+	// Nobody changes the body from here on, and a copy of a large one would cost as much as reading it.
+	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text))); ok && err == nil {
+		return newParams(values), nil
 	}
 	body := json.NewDecoder(bytes.NewReader(text))
 	body.UseNumber()
@@ -59,6 +62,14 @@ func readParams(r *http.Request) (*params, error) {
 		return nil, invalid("failed to parse JSON input: the body must be one object of at most 2.6 MiB")
 	}
 	return newParams(values), nil
+}
+
+// bodyOf takes the body without a copy if the pipeline has read it.
+func bodyOf(r *http.Request) ([]byte, error) {
+	if read, ok := r.Body.(interface{ Bytes() []byte }); ok {
+		return read.Bytes(), nil
+	}
+	return io.ReadAll(r.Body)
 }
 
 // isForm decides as Vault does: curl declares a form also where it sends JSON.
@@ -81,12 +92,37 @@ func readForm(body []byte) (*params, error) {
 }
 
 func (p *params) has(name string) bool {
-	p.read[name] = true
-	return p.values[name] != nil
+	p.accept(name)
+	return p.field(name) != nil || p.values[name] != nil
+}
+
+// field returns the last one of that name, as encoding/json does; nil if there is none.
+func (p *params) field(name string) *field {
+	for i := len(p.fields) - 1; i >= 0; i-- {
+		if p.fields[i].name == name {
+			return &p.fields[i]
+		}
+	}
+	return nil
+}
+
+// size is the length of all strings among the values.
+func (p *params) size() (n int) {
+	for i := range p.fields {
+		n += len(p.fields[i].text)
+	}
+	for _, v := range p.values {
+		text, _ := v.(string)
+		n += len(text)
+	}
+	return n
 }
 
 // accept names those that change nothing here.
 func (p *params) accept(names ...string) {
+	if p.read == nil {
+		return
+	}
 	for _, name := range names {
 		p.read[name] = true
 	}
@@ -104,6 +140,12 @@ func (p *params) refuse(format string, args ...any) {
 }
 
 func (p *params) text(name string) string {
+	if p.fields != nil {
+		if f := p.field(name); f != nil {
+			return f.text
+		}
+		return ""
+	}
 	p.accept(name)
 	switch v := p.values[name].(type) {
 	case nil:
@@ -170,8 +212,11 @@ func (p *params) flag(name string) bool {
 // number takes what Vault's decoder takes: a number, a string in any of Go's bases, or a boolean.
 func (p *params) number(name string) uint32 {
 	text := p.text(name)
-	if v, isBool := p.values[name].(bool); isBool {
-		text = map[bool]string{true: "1"}[v]
+	if text == "" {
+		return 0
+	}
+	if _, isBool := p.values[name].(bool); isBool || p.field(name) != nil && p.field(name).form == formBool {
+		text = map[string]string{"true": "1"}[text]
 	}
 	v, err := strconv.ParseInt(cmp.Or(text, "0"), 0, 32)
 	if err != nil || v < 0 {
@@ -209,7 +254,11 @@ func (p *params) period(name string) time.Duration {
 
 // bytes are never nil.
 func (p *params) bytes(name string) []byte {
-	b, err := base64.StdEncoding.DecodeString(p.text(name))
+	text := p.text(name)
+	if text == "" {
+		return []byte{}
+	}
+	b, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
 		p.refuse("%s is not base64", name)
 	}
@@ -224,9 +273,11 @@ func (p *params) needed(name string) []byte {
 	return p.bytes(name)
 }
 
+const versionPrefix = "vault:v"
+
 // versioned reads vault:vN:BASE64.
 func (p *params) versioned(name string, encoding *base64.Encoding) (version uint32, b []byte) {
-	rest, prefixed := strings.CutPrefix(p.text(name), "vault:v")
+	rest, prefixed := strings.CutPrefix(p.text(name), versionPrefix)
 	digits, text, cut := strings.Cut(rest, ":")
 	n, errVersion := strconv.ParseUint(digits, 10, 31)
 	b, errText := encoding.DecodeString(text)
@@ -240,69 +291,5 @@ func (p *params) versioned(name string, encoding *base64.Encoding) (version uint
 }
 
 func versioned(version uint32, b []byte, encoding *base64.Encoding) string {
-	return "vault:v" + strconv.FormatUint(uint64(version), 10) + ":" + encoding.EncodeToString(b)
-}
-
-// maxBatch items: each is a call of its own, and all have the time of one request.
-const maxBatch = 2000
-
-// items are those of the batch, or else the request itself.
-func (r *request) items() []*params {
-	if !r.has("batch_input") {
-		return []*params{r.params}
-	}
-	given, _ := r.values["batch_input"].([]any)
-	if len(given) == 0 || len(given) > maxBatch {
-		r.refuse("batch_input must be a list of 1 to %d objects", maxBatch)
-		return nil
-	}
-	if r.text("associated_data") != "" || r.text("context") != "" {
-		r.refuse("in a batch, each item has its own context and associated_data")
-	}
-	all := make([]*params, len(given))
-	for i, item := range given {
-		values, ok := item.(map[string]any)
-		if !ok {
-			r.refuse("batch_input must be a list of objects")
-		}
-		all[i] = newParams(values)
-	}
-	return all
-}
-
-// each answers the request, or each item of its batch. What is wrong with one item stands in its place, and the answer has the code failed.
-// What is wrong with the caller or the node ends the whole request.
-func (r *request) each(ctx context.Context, failed int, one func(*params) (object, error)) (any, error) {
-	items, partial := r.items(), int(r.number("partial_failure_response_code"))
-	if partial != 0 && (partial < 200 || partial > 599 || partial == http.StatusNoContent || partial == http.StatusNotModified) {
-		r.refuse("partial_failure_response_code must be an HTTP status code that allows a body")
-	}
-	if r.err != nil {
-		return nil, r.err
-	}
-	if !r.has("batch_input") {
-		return one(r.params)
-	}
-	results, good := make([]object, len(items)), 0
-	for i, item := range items {
-		result, err := one(item)
-		switch {
-		case ctx.Err() != nil:
-			return nil, kind.New(kind.Deadline, "the batch has taken too long; send smaller ones", nil)
-		case err == nil:
-			good++
-		case is(err, kind.InvalidArgument, kind.NotVerified, kind.KeyState, kind.NotFound, kind.Unsupported, kind.Budget, kind.NeedsApproval):
-			result = object{"error": textOf(err)}
-		default:
-			return nil, err
-		}
-		result["reference"] = item.text("reference")
-		results[i] = result
-	}
-	if good < len(items) {
-		if r.code = failed; good > 0 && partial != 0 {
-			r.code = partial
-		}
-	}
-	return object{"batch_results": results}, nil
+	return versionPrefix + strconv.FormatUint(uint64(version), 10) + ":" + encoding.EncodeToString(b)
 }

@@ -129,16 +129,16 @@ func (s signing) encoding() *base64.Encoding {
 
 type ecdsaSignature struct{ R, S *big.Int }
 
-func (s signing) format(reply *vaultpb.SignReply) (string, error) {
+func (s signing) format(reply *vaultpb.SignReply) (result, error) {
 	signature := reply.GetSignature()
 	if n := s.curve.size; s.jws && n != 0 {
 		var parts ecdsaSignature
 		if _, err := asn1.Unmarshal(signature, &parts); err != nil || parts.R.BitLen() > 8*n || parts.S.BitLen() > 8*n {
-			return "", kind.New(kind.Internal, "the node's signature cannot be read", nil)
+			return result{}, kind.New(kind.Internal, "the node's signature cannot be read", nil)
 		}
 		signature = append(parts.R.FillBytes(make([]byte, n)), parts.S.FillBytes(make([]byte, n))...)
 	}
-	return versioned(reply.GetVersion(), signature, s.encoding()), nil
+	return result{name: "signature", value: signature, encoding: s.encoding(), version: reply.GetVersion(), keyVersion: true}, nil
 }
 
 func (s signing) parse(p *params) (version uint32, signature []byte) {
@@ -168,18 +168,20 @@ func (r *request) sign(ctx context.Context) (any, error) {
 	} else if strings.HasPrefix(how.scheme, "rsa-pss") && how.salt == rsa.PSSSaltLengthAuto && r.text("salt_length") != "" {
 		r.warn("the salt is as long as the hash, where Vault makes it as long as possible")
 	}
-	return r.each(ctx, http.StatusOK, func(p *params) (object, error) {
-		req := &vaultpb.SignRequest{Name: r.key(), Scheme: how.scheme, Version: version}
-		if req.Data, req.Prehashed = how.input(p); p.err != nil {
-			return nil, p.err
-		}
-		reply, err := r.crypto.Sign(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		signature, err := how.format(reply)
-		return object{"signature": signature, "key_version": reply.GetVersion()}, err
-	})
+	return operation[*vaultpb.SignRequest, *vaultpb.SignReply]{
+		failed: http.StatusOK, call: r.crypto.Sign,
+		ask: func(p *params) *vaultpb.SignRequest {
+			req := &vaultpb.SignRequest{Name: k.GetName(), Scheme: how.scheme, Version: version}
+			req.Data, req.Prehashed = how.input(p)
+			return req
+		},
+		answer: func(_ *params, _ *vaultpb.SignRequest, reply *vaultpb.SignReply, err error) (result, error) {
+			if err != nil {
+				return result{}, err
+			}
+			return how.format(reply)
+		},
+	}.each(ctx, r)
 }
 
 // checkMAC: a key has one use here, and an HMAC key one hash.
@@ -199,14 +201,15 @@ func (r *request) hmac(ctx context.Context) (any, error) {
 	}
 	r.checkMAC(k)
 	version := r.number("key_version")
-	return r.each(ctx, http.StatusOK, func(p *params) (object, error) {
-		req := &vaultpb.MacRequest{Name: r.key(), Data: p.needed("input"), Version: version}
-		if p.err != nil {
-			return nil, p.err
-		}
-		reply, err := r.crypto.Mac(ctx, req)
-		return object{"hmac": versioned(reply.GetVersion(), reply.GetMac(), std)}, err
-	})
+	return operation[*vaultpb.MacRequest, *vaultpb.MacReply]{
+		failed: http.StatusOK, call: r.crypto.Mac,
+		ask: func(p *params) *vaultpb.MacRequest {
+			return &vaultpb.MacRequest{Name: k.GetName(), Data: p.needed("input"), Version: version}
+		},
+		answer: func(_ *params, _ *vaultpb.MacRequest, reply *vaultpb.MacReply, err error) (result, error) {
+			return result{name: "hmac", value: reply.GetMac(), encoding: std, version: reply.GetVersion()}, err
+		},
+	}.each(ctx, r)
 }
 
 func (r *request) verify(ctx context.Context) (any, error) {
@@ -223,33 +226,41 @@ func (r *request) verify(ctx context.Context) (any, error) {
 	if slices.ContainsFunc(items, func(p *params) bool { return p.text(field) == "" || p.text("hmac") != "" && p.text("signature") != "" }) {
 		r.refuse("provide one of 'signature' or 'hmac', and in a batch the same one in every item")
 	}
-	return r.each(ctx, http.StatusOK, func(p *params) (object, error) {
-		reply, err := r.check(ctx, how, field, p)
-		if reply.GetValid() && reply.GetWarning() != "" { // Vault's clients read nothing but valid
-			return nil, kind.New(kind.KeyState, "it was made with this key, but "+reply.GetWarning(), nil)
-		}
-		return object{"valid": reply.GetValid()}, err
-	})
+	if field == "hmac" {
+		return operation[*vaultpb.VerifyMacRequest, *vaultpb.VerifyReply]{
+			failed: http.StatusOK, call: r.crypto.VerifyMac,
+			ask: func(p *params) *vaultpb.VerifyMacRequest {
+				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.needed("input")}
+				req.Version, req.Mac = p.versioned("hmac", std)
+				return req
+			},
+			answer: func(_ *params, _ *vaultpb.VerifyMacRequest, reply *vaultpb.VerifyReply, err error) (result, error) {
+				return verified(reply, err)
+			},
+		}.each(ctx, r)
+	}
+	return operation[*vaultpb.VerifyRequest, *vaultpb.VerifyReply]{
+		failed: http.StatusOK, call: r.crypto.Verify,
+		ask: func(p *params) *vaultpb.VerifyRequest {
+			req := &vaultpb.VerifyRequest{Name: k.GetName(), Scheme: how.scheme}
+			req.Version, req.Signature = how.parse(p)
+			req.Data, req.Prehashed = how.input(p)
+			return req
+		},
+		answer: func(_ *params, req *vaultpb.VerifyRequest, reply *vaultpb.VerifyReply, err error) (result, error) {
+			if reply.GetValid() && how.salt != rsa.PSSSaltLengthAuto {
+				reply.Valid, err = r.hasSalt(ctx, how, req)
+			}
+			return verified(reply, err)
+		},
+	}.each(ctx, r)
 }
 
-func (r *request) check(ctx context.Context, how signing, field string, p *params) (*vaultpb.VerifyReply, error) {
-	if field == "hmac" {
-		req := &vaultpb.VerifyMacRequest{Name: r.key(), Data: p.needed("input")}
-		if req.Version, req.Mac = p.versioned("hmac", std); p.err != nil {
-			return nil, p.err
-		}
-		return r.crypto.VerifyMac(ctx, req)
+func verified(reply *vaultpb.VerifyReply, err error) (result, error) {
+	if reply.GetValid() && reply.GetWarning() != "" { // Vault's clients read nothing but valid
+		return result{}, kind.New(kind.KeyState, "it was made with this key, but "+reply.GetWarning(), nil)
 	}
-	req := &vaultpb.VerifyRequest{Name: r.key(), Scheme: how.scheme}
-	req.Version, req.Signature = how.parse(p)
-	if req.Data, req.Prehashed = how.input(p); p.err != nil {
-		return nil, p.err
-	}
-	reply, err := r.crypto.Verify(ctx, req)
-	if reply.GetValid() && how.salt != rsa.PSSSaltLengthAuto {
-		reply.Valid, err = r.hasSalt(ctx, how, req)
-	}
-	return reply, err
+	return result{valid: reply.GetValid()}, err
 }
 
 // hasSalt reports whether a valid PSS signature has the salt length that the request demands. The cluster accepts any length.

@@ -51,6 +51,7 @@ type request struct {
 	path      string         // below Prefix
 	pattern   string         // of the route
 	mount     *vaultpb.Mount // nil: the mount has no record
+	batch     []*params      // see items
 	namespace string
 	token     string // as it came; only ever sent back
 	code      int    // of the answer; 0: 200
@@ -64,7 +65,7 @@ type (
 	plain  map[string]any
 )
 
-// handler answers with an object, a plain, a document, or nil for no content.
+// handler answers with an object, a plain, a document, results, or nil for no content.
 type handler func(*request, context.Context) (any, error)
 
 // by makes a handler of a part's method.
@@ -336,7 +337,15 @@ func (r *request) reply(w http.ResponseWriter, id string, answer any) {
 	} else if whole, is := answer.(plain); is {
 		write(w, code, whole)
 	} else if answer != nil || r.auth != nil || r.warnings != nil {
-		write(w, code, object{"request_id": id, "lease_id": "", "renewable": false, "lease_duration": 0, "data": answer, "wrap_info": nil, "warnings": r.warnings, "auth": r.auth})
+		envelope := object{
+			"request_id": id, "lease_id": "", "renewable": false, "lease_duration": 0, "wrap_info": nil, "warnings": r.warnings, "auth": r.auth,
+		}
+		if of, is := answer.(results); is {
+			of.write(w, code, envelope)
+			return
+		}
+		envelope["data"] = answer
+		write(w, code, envelope)
 	} else {
 		w.WriteHeader(http.StatusNoContent)
 	}
@@ -385,10 +394,14 @@ func fail(w http.ResponseWriter, code int, text string) {
 }
 
 func write(w http.ResponseWriter, code int, body any) {
+	writeHeader(w, code)
+	_ = json.NewEncoder(w).Encode(body) // a client that went away reads nothing
+}
+
+func writeHeader(w http.ResponseWriter, code int) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // a client that went away reads nothing
 }
 
 func invalid(format string, args ...any) error {
@@ -423,5 +436,5 @@ func newID() string { return warrant.NewRequestID(time.Now()) }
 
 // is reports whether an error of a call has one of some kinds.
 func is(err error, kinds ...kind.Kind) bool {
-	return slices.Contains(kinds, kind.Of(err))
+	return err != nil && slices.Contains(kinds, kind.Of(err))
 }

@@ -20,7 +20,8 @@ func checkActions(t testing.TB, registry prometheus.Gatherer) {
 			for _, l := range series.GetLabel() {
 				labels[l.GetName()] = l.GetValue()
 			}
-			if labels["action"] == metrics.NoAction && labels["outcome"] == "OK" && labels["method"] != "other" {
+			carries := labels["method"] == "Batch" || labels["method"] == "Stream" // their items are counted as calls
+			if labels["action"] == metrics.NoAction && labels["outcome"] == "OK" && labels["method"] != "other" && !carries {
 				t.Errorf("%s succeeded without an action for metrics; authorize it by control.Plane, or call policy.Note", labels["method"])
 			}
 		}

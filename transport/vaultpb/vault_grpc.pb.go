@@ -8,7 +8,8 @@
 // Consistency tokens: every reply has a field `index`, the index of the last log entry that it reflects. Any request may carry the metadata
 // key `conclave-min-index`, with one decimal number. The node then waits, up to the caller's deadline, until it has applied that entry. If
 // it does not catch up, the reason is UNAVAILABLE and the caller may retry on another node. An index that the cluster has not committed
-// fails immediately with INVALID_ARGUMENT.
+// fails immediately with INVALID_ARGUMENT. A call to Crypto may also carry `conclave-key-index`, a lower index that covers everything the
+// caller has seen of this key and of their rights. A node that is behind and cannot reach a leader waits only for that one.
 //
 // Request ids of key uses: a call to Crypto may carry the metadata key `conclave-request-id`, with up to 128 printable ASCII characters.
 // The node records it in its usage log, next to the caller. It is not used to detect retries.
@@ -1161,6 +1162,8 @@ const (
 	Crypto_Agree_FullMethodName           = "/conclave.vault.v1.Crypto/Agree"
 	Crypto_Encapsulate_FullMethodName     = "/conclave.vault.v1.Crypto/Encapsulate"
 	Crypto_Decapsulate_FullMethodName     = "/conclave.vault.v1.Crypto/Decapsulate"
+	Crypto_Batch_FullMethodName           = "/conclave.vault.v1.Crypto/Batch"
+	Crypto_Stream_FullMethodName          = "/conclave.vault.v1.Crypto/Stream"
 )
 
 // CryptoClient is the client API for Crypto service.
@@ -1194,6 +1197,14 @@ type CryptoClient interface {
 	Encapsulate(ctx context.Context, in *EncapsulateRequest, opts ...grpc.CallOption) (*EncapsulateReply, error)
 	// Decapsulate recovers the shared key from a ciphertext that Encapsulate produced.
 	Decapsulate(ctx context.Context, in *DecapsulateRequest, opts ...grpc.CallOption) (*DecapsulateReply, error)
+	// Batch runs up to 1,000 key operations in one call, and answers them in order. An item that is refused or invalid has an error in its
+	// place. The whole call fails if the node cannot serve or the credential is not accepted. Items that differ only in their data share
+	// one usage record.
+	Batch(ctx context.Context, in *BatchRequest, opts ...grpc.CallOption) (*BatchReply, error)
+	// Stream runs key operations as they arrive, and answers them in any order: match them by id. Each item is a request of its own, with
+	// its own error and usage record. A stream lasts at most two minutes, and ends when its credential is revoked. Items without an answer
+	// may or may not have been run.
+	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BatchRequest, BatchReply], error)
 }
 
 type cryptoClient struct {
@@ -1314,6 +1325,29 @@ func (c *cryptoClient) Decapsulate(ctx context.Context, in *DecapsulateRequest, 
 	return out, nil
 }
 
+func (c *cryptoClient) Batch(ctx context.Context, in *BatchRequest, opts ...grpc.CallOption) (*BatchReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchReply)
+	err := c.cc.Invoke(ctx, Crypto_Batch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *cryptoClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BatchRequest, BatchReply], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Crypto_ServiceDesc.Streams[0], Crypto_Stream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[BatchRequest, BatchReply]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Crypto_StreamClient = grpc.BidiStreamingClient[BatchRequest, BatchReply]
+
 // CryptoServer is the server API for Crypto service.
 // All implementations must embed UnimplementedCryptoServer
 // for forward compatibility.
@@ -1345,6 +1379,14 @@ type CryptoServer interface {
 	Encapsulate(context.Context, *EncapsulateRequest) (*EncapsulateReply, error)
 	// Decapsulate recovers the shared key from a ciphertext that Encapsulate produced.
 	Decapsulate(context.Context, *DecapsulateRequest) (*DecapsulateReply, error)
+	// Batch runs up to 1,000 key operations in one call, and answers them in order. An item that is refused or invalid has an error in its
+	// place. The whole call fails if the node cannot serve or the credential is not accepted. Items that differ only in their data share
+	// one usage record.
+	Batch(context.Context, *BatchRequest) (*BatchReply, error)
+	// Stream runs key operations as they arrive, and answers them in any order: match them by id. Each item is a request of its own, with
+	// its own error and usage record. A stream lasts at most two minutes, and ends when its credential is revoked. Items without an answer
+	// may or may not have been run.
+	Stream(grpc.BidiStreamingServer[BatchRequest, BatchReply]) error
 	mustEmbedUnimplementedCryptoServer()
 }
 
@@ -1387,6 +1429,12 @@ func (UnimplementedCryptoServer) Encapsulate(context.Context, *EncapsulateReques
 }
 func (UnimplementedCryptoServer) Decapsulate(context.Context, *DecapsulateRequest) (*DecapsulateReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Decapsulate not implemented")
+}
+func (UnimplementedCryptoServer) Batch(context.Context, *BatchRequest) (*BatchReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Batch not implemented")
+}
+func (UnimplementedCryptoServer) Stream(grpc.BidiStreamingServer[BatchRequest, BatchReply]) error {
+	return status.Error(codes.Unimplemented, "method Stream not implemented")
 }
 func (UnimplementedCryptoServer) mustEmbedUnimplementedCryptoServer() {}
 func (UnimplementedCryptoServer) testEmbeddedByValue()                {}
@@ -1607,6 +1655,31 @@ func _Crypto_Decapsulate_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Crypto_Batch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BatchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CryptoServer).Batch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Crypto_Batch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CryptoServer).Batch(ctx, req.(*BatchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Crypto_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(CryptoServer).Stream(&grpc.GenericServerStream[BatchRequest, BatchReply]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Crypto_StreamServer = grpc.BidiStreamingServer[BatchRequest, BatchReply]
+
 // Crypto_ServiceDesc is the grpc.ServiceDesc for Crypto service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1658,8 +1731,19 @@ var Crypto_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Decapsulate",
 			Handler:    _Crypto_Decapsulate_Handler,
 		},
+		{
+			MethodName: "Batch",
+			Handler:    _Crypto_Batch_Handler,
+		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Stream",
+			Handler:       _Crypto_Stream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "transport/vaultpb/vault.proto",
 }
 

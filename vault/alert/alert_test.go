@@ -154,6 +154,7 @@ func TestEachRule(t *testing.T) {
 		"+disk-full":                func(f *alert.Facts) { f.Disk = "full" },
 		"+receiver-behind":          func(f *alert.Facts) { f.Receivers = 1 },
 		"+usage-log-cut":            func(f *alert.Facts) { f.Anchor = "it is behind its anchor" },
+		"+usage-log-summarised":     func(f *alert.Facts) { f.Summarised = "it has only summaries" },
 		"+logs-filling":             func(f *alert.Facts) { f.Logs = "its archive is behind" },
 		"+backup-failed":            func(f *alert.Facts) { f.BackupFailed, f.BackupEvery, f.BackupAt = true, day, now.Add(-47*time.Hour) },
 		"+backup-old":               func(f *alert.Facts) { f.BackupEvery, f.BackupAt = day, now.Add(-49*time.Hour) },

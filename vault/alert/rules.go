@@ -30,6 +30,7 @@ type Facts struct {
 	Leaderless, Sealed, OtherTree bool
 	Gone                          []string // members that gossip does not hear
 	Disk, UsageLog, Logs, Anchor  string   // what status says of them
+	Summarised                    string   // whose uses the usage log has only summaries of
 	Clock                         string   // and of its clock; the leader, of all clocks
 	Receivers                     int      // that are behind
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
@@ -138,6 +139,8 @@ var Rules = []Rule{
 		what: func(f Facts) string { return f.Clock }},
 	{Name: "usage-log-full", Severity: Critical, Why: "uses that are not recorded cannot be audited", Next: "conclave help audit",
 		what: func(f Facts) string { return f.UsageLog }},
+	{Name: "usage-log-summarised", Severity: Warning, Why: "a summary lacks the time and request ID of each use",
+		Next: "conclave help audit", what: func(f Facts) string { return f.Summarised }},
 	{Name: "usage-log-cut", Severity: Critical, Why: "somebody may have removed or rewritten records of uses", Next: "conclave help audit",
 		what: func(f Facts) string { return f.Anchor }},
 	{Name: "logs-filling", Severity: Warning, hold: time.Minute, Why: "a full usage log records no uses", Next: "conclave help archive",

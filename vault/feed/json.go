@@ -97,6 +97,7 @@ func (j JSON) Record(r *Record) JSON {
 	return j.Place("leaf", r.Leaf).Place("sequence", r.Sequence).Count("index", r.Index).Name("action").Quote(r.Action).Text("outcome", r.Outcome).
 		Text("actor", r.Actor).Text("credential", r.Credential).Text("factors", r.Factors).Text("door", r.Door).Text("address", r.Address).
 		Text("subject", r.Subject).Text("subject_id", r.SubjectID).Count("version", uint64(r.Version)).Text("class", r.Class).Text("from", r.From).Text("to", r.To).
-		Count("bytes", r.Bytes).Count("withholds", r.Withholds).Count("missing", r.Missing).Text("request_id", r.RequestID).Text("reason", r.Reason).
+		Count("bytes", r.Bytes).Count("withholds", r.Withholds).Count("missing", r.Missing).Count("count", r.Count).
+		Text("request_id", r.RequestID).Text("reason", r.Reason).
 		Text("detail", r.Detail).Text("severity", r.Severity).Text("next", r.Next).Flag("truncated", r.Truncated).Raw("}")
 }

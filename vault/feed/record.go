@@ -50,6 +50,7 @@ type Record struct {
 	Bytes      uint64 `json:"bytes,omitempty"`
 	Withholds  uint64 `json:"withholds,omitempty"`
 	Missing    uint64 `json:"missing,omitempty"`
+	Count      uint64 `json:"count,omitempty"`
 	RequestID  string `json:"request_id,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	Detail     string `json:"detail,omitempty"`
@@ -97,6 +98,9 @@ func ofUsage(e *usage.Entry) (r Record) {
 		r = Record{
 			Type: Use, Index: e.Index, Action: e.Action, Outcome: e.Outcome.String(), Actor: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 			Subject: e.KeyID, Version: e.Version, Class: e.Class, Bytes: e.Bytes, Withholds: e.Of, RequestID: e.RequestID, Reason: e.Reason,
+		}
+		if r.Count = e.Count; !e.Since.IsZero() {
+			r.Detail = "since " + e.Since.Format(time.RFC3339Nano)
 		}
 		if e.Key != "" {
 			r.Subject, r.SubjectID = "key/"+e.Key, e.KeyID

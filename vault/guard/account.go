@@ -37,6 +37,8 @@ const (
 	mostWant  = 1 << 20
 	// leastBound is more than can have been spent on credit.
 	leastBound = 4 * fsm.GCMCredit
+	// creditUnreserved is how much of the credit is spent before a block is asked for. The rest covers the wait for it.
+	creditUnreserved = fsm.GCMCredit / 4
 	// bytesEach is how many bytes go with an operation until it is known better.
 	bytesEach = 1 << 12
 )
@@ -69,7 +71,8 @@ func onCredit() *block {
 	b := &block{}
 	b.reservedOperations.Store(fsm.GCMCredit)
 	b.reserved.Store(math.MaxUint64)
-	b.lowOperations.Store(math.MaxUint64)
+	// Reserving at once would write a log entry for each key that is used at all. Idle credit is reported many keys at a time.
+	b.lowOperations.Store(fsm.GCMCredit - creditUnreserved)
 	return b
 }
 

@@ -30,6 +30,9 @@ func (g *Guard) attempt(ctx context.Context, req Request, do func(context.Contex
 		// same condition as a signature.
 		again := req
 		again.Version = first.sel.Version.Version
+		if g.hold(ctx, &again, first, c, used) {
+			return first.selected(), used
+		}
 		second, err := g.release(ctx, again, first, c, used)
 		switch {
 		case err == nil:

@@ -29,6 +29,8 @@ type decision struct {
 	caller   policy.Grounds
 	cluster  string
 	accounts accounts
+	// remembered: it holds for any call with the same question.
+	remembered bool
 	// restriction is the last one that the state had.
 	restriction uint64
 	index       atomic.Uint64 // of the latest state for which it is known to hold
@@ -106,6 +108,7 @@ func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, erro
 	}
 	d.index.Store(s.Applied())
 	if req.Reason == "" && !sel.conditional && d.caller != (policy.Grounds{}) { // a reason is written once and would only fill the table
+		d.remembered = true
 		slot.Store(d)
 	}
 	return verdict{decision: d, state: s}, sel.mode, nil

@@ -15,6 +15,8 @@
 // What leaves is recorded in the usage log (release.go). Where its class demands that the record is on the disk first, the deciding check
 // comes after the fsync. Otherwise a restriction could be acknowledged during the fsync, and the result would still leave.
 //
+// The uses of a Batch that differ only in their data share one record and one deciding check, after the last of them (batch.go).
+//
 // It is not the state table (fsm.Permit) and not the roles (vault/policy); it is where they are asked, and where working copies
 // of keys are kept and dropped.
 //

@@ -30,9 +30,15 @@ type Released struct {
 // atOnce is the longest that a result takes that did not have to wait. Usually it takes some ten microseconds.
 const atOnce = 100 * time.Millisecond
 
+// keptInput is the most input that a result keeps in memory while it waits for its reader.
+const keptInput = 1 << 10
+
 // leaves tells the request's Exit.
 func (g *Guard) leaves(ctx context.Context, req Request, v verdict) {
 	if e, ok := ctx.Value(ExitKey).(Exit); ok {
+		if in := req.Input; in != nil && req.Bytes > keptInput {
+			req.Input = &Input{Context: in.Context, approved: in.approved}
+		}
 		e.Leaves(Released{g, req, v.state.Applied(), v.rests, time.Now()})
 	}
 }
@@ -58,7 +64,7 @@ func (r *Released) Again() error {
 	}
 	v, err := g.check(r.req, lease.Lease.ValidSurely)
 	if err == nil {
-		err = r.req.unapproved(v.sel)
+		err = r.req.outgrown(&v.sel)
 	}
 	if err != nil {
 		return err

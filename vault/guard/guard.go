@@ -129,6 +129,8 @@ type Request struct {
 	Input   *Input      // nil: there is nothing for grants and approvers to look at
 	// PartOf is the action that the caller asked for, if this is a step of it: the right is that one's.
 	PartOf fsm.Action
+
+	count uint64 // of the uses of a Batch that it stands for; 0: it is one use
 }
 
 // Input is what one call gives to a key. The steps and tries of the call share it, and with it one approval.
@@ -153,7 +155,7 @@ func (r Request) RewrapsTo(sel Selected) fsm.Version {
 
 // question is the request without what differs from call to call.
 func (r Request) question() Request {
-	r.Bytes, r.Input, r.Caller.Call = 0, nil, policy.Call{}
+	r.Bytes, r.Input, r.Caller.Call, r.count = 0, nil, policy.Call{}, 0
 	return r
 }
 
@@ -161,7 +163,7 @@ func (r Request) question() Request {
 func (g *Guard) approve(ctx context.Context, req Request, sel Selected) error {
 	in := req.Input
 	if in.approved || g.cfg.Approve == nil {
-		return req.unapproved(sel)
+		return req.unapproved(&sel)
 	}
 	use := fsm.UseKey{Name: req.Name, Operation: cmp.Or(req.PartOf, req.Op), Version: sel.Version.Version, Bytes: req.Bytes, Scheme: string(in.Scheme), Reason: req.Reason}
 	use.ToVersion = req.RewrapsTo(sel)
@@ -185,7 +187,7 @@ func (g *Guard) approve(ctx context.Context, req Request, sel Selected) error {
 }
 
 // unapproved holds a result back if the key's class demands an approval that the call has not spent: the class was raised while it ran.
-func (r Request) unapproved(sel Selected) error {
+func (r *Request) unapproved(sel *Selected) error {
 	if sel.approval && (r.Input == nil || !r.Input.approved) {
 		return fmt.Errorf("%w: class %s demands it for each use", ErrNeedsApproval, sel.Key.Class)
 	}
@@ -212,6 +214,12 @@ func (g *Guard) Use(ctx context.Context, req Request, use func(context.Context, 
 	var sel Selected
 	if req.Input == nil {
 		req.Input = new(Input)
+	}
+	if b, _ := ctx.Value(BatchKey).(*Batch); b != nil && b.last != nil {
+		first := b.last.first
+		if done, used := g.repeat(ctx, b, &req, use); done {
+			return first.selected(), used
+		}
 	}
 	err := g.settled(ctx, req, func() (err error) {
 		sel, err = g.attempt(ctx, req, func(ctx context.Context, sel Selected) (used, err error) {

@@ -24,7 +24,7 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 		return g.decideLast(ctx, req, first, c)
 	}
 	durable, forwarded := first.durable(), first.forwarded()
-	for {
+	for appended := false; ; {
 		if durable {
 			if err := g.cfg.Uses.Settle(ctx, &e); err != nil {
 				return verdict{}, g.withhold(ctx, &e, err)
@@ -43,8 +43,8 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 			durable, forwarded = true, v.forwarded()
 			continue
 		}
-		if e.Sequence == 0 {
-			e.Index = v.state.Applied()
+		if e.Sequence == 0 && !appended { // a use that is only counted gets no number
+			e.Index, appended = v.state.Applied(), true
 			waited, err := g.cfg.Uses.Append(ctx, &e)
 			if err != nil {
 				return verdict{}, g.withhold(ctx, &e, err)
@@ -65,7 +65,7 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 func (g *Guard) decideLast(ctx context.Context, req Request, first verdict, c charge) (verdict, error) {
 	v, err := g.checkAgain(ctx, req, first)
 	if err == nil {
-		err = req.unapproved(v.sel)
+		err = req.outgrown(&v.sel)
 	}
 	if err == nil && !g.covers(c, v) {
 		err = errVoid
@@ -78,13 +78,18 @@ func (g *Guard) entry(ctx context.Context, req Request, first verdict, used erro
 	e := g.blank(ctx, req, first.state)
 	e.KeyID, e.Version, e.Reason = string(first.sel.Key.ID), uint32(first.sel.Version.Version), req.Reason
 	e.Key, e.Class = string(first.sel.Key.Name), first.sel.Key.Class
+	e.Outcome, e.Count = outcomeOf(used), req.count
+	return e
+}
+
+func outcomeOf(used error) usage.Outcome {
 	switch {
 	case used == nil:
-		e.Outcome = usage.Done
+		return usage.Done
 	case errors.Is(used, hsm.ErrVerify): // an answer, too
-		e.Outcome = usage.NotVerified
+		return usage.NotVerified
 	}
-	return e
+	return 0
 }
 
 // blank is a record of who asks for what, and from where.
@@ -96,7 +101,7 @@ func (g *Guard) blank(ctx context.Context, req Request, s *fsm.State) usage.Entr
 	return usage.Entry{
 		Time: g.cfg.Uses.Now(), Index: s.Applied(), Action: string(req.Op), Bytes: req.Bytes,
 		Principal: string(req.Caller.ID), Credential: req.Caller.Shown(), Factors: factors,
-		Door: call.Door, Address: call.Address, RequestID: call.RequestID,
+		Door: call.Door, Address: call.Address, RequestID: call.RequestID, Single: call.Single,
 	}
 }
 

@@ -10,11 +10,16 @@ type Call struct {
 	Door      string // protocol by which it came, such as "grpc"
 	Address   string // of the client, with its port
 	RequestID string // as the client calls its request; may be empty
+	// Single: each use needs a record of its own, also while the log summarises the caller's.
+	Single bool
 	// Refused is set when the call's refusal is recorded, so that the door does not record it again; may be nil.
 	Refused *atomic.Bool
 }
 
 type callKey struct{}
+
+// CallKey is the key under which a context has its *Call, for a context that holds one without WithCall.
+var CallKey any = callKey{} // context keys have no type
 
 // WithCall takes c along, which nobody may change afterwards.
 func WithCall(ctx context.Context, c *Call) context.Context {

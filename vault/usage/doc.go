@@ -13,6 +13,8 @@
 //   - What Record says is durable has been fsynced. Everything else is durable within FlushEvery, or when the buffer is half full.
 //   - Refusals are records too, bounded for each principal and in all: what stays out is counted in the next one, which comes within a minute.
 //   - Reads of logs, certificates and shares are records too. Repeats are counted; a reader who is over his bound is refused (readers.go).
+//   - From feature level 2 on, one record can count several uses: those of a batch, or, while room is short, those of an identity that
+//     has taken its share (share.go).
 //   - Of uses nothing is dropped: a full buffer makes callers wait. Only when the log has reached its size do records of buffered uses stay out;
 //     how many is counted, and itself recorded as soon as there is room. Durable ones are refused with ErrFull.
 //   - That uses stay out is on the disk before the first one does, in a file whose bytes are there already (mark.go). So after a kill the next start

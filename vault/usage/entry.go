@@ -24,6 +24,9 @@ const (
 	KindHole    Kind = 9 // never stored: a Tail cannot read Missing records, the last of which is Sequence, for Reason
 
 	KindRead Kind = 10 // of logs, certificates or shares; it has the fields of a use, and Reason says what was read
+
+	// kindCounted is how a KindUse with a Count is stored, since feature level 2.
+	kindCounted Kind = 11
 )
 
 // KindAlert says that an alert was raised or cleared. It has Action, Reason and Alert.
@@ -90,6 +93,8 @@ type Entry struct {
 	Bytes      uint64 // that the operation was given
 	Outcome    Outcome
 	Of         uint64 // withheld: sequence of the record that this one withholds; 0: none
+	Count      uint64 // of a batch or a summary: the uses that it stands for, and Bytes is their sum; 0: one use
+	Single     bool   `cbor:"-"` // the use must not go into a summary; not stored
 
 	// Of a start.
 	Node string
@@ -98,7 +103,7 @@ type Entry struct {
 	// Of a gap, and of a refusal: that were not recorded before it, because there were too many. Of a read: its repeats that were only counted.
 	Missing uint64
 
-	Since time.Time // of KindLost: when the uses begin of which none is recorded or counted
+	Since time.Time // of KindLost: when the uses begin of which none is recorded or counted. Of a summary: its first use
 
 	Alert Alert // of KindAlert
 
@@ -106,8 +111,12 @@ type Entry struct {
 	quiet    bool     // it needs no anchor of its own; not stored. See Log.Head
 }
 
+// Uses is how many uses, refusals or reads the record is of.
+func (e *Entry) Uses() uint64 { return max(e.Count, 1) }
+
 // An entry's data is: u8 kind ‖ u64 time in Unix nanoseconds ‖ what the kind has, in the order below; texts with a u16 length before
-// them, numbers big-endian. Each entry has exactly one form. seal.go says how it rests on the disk.
+// them, numbers big-endian. kindCounted has u64 count ‖ u64 Since or 0 between its kind and its time.
+// Each entry has exactly one form. seal.go says how it rests on the disk.
 
 func appendHead(b []byte, k Kind, unixNano int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(k)), uint64(unixNano))
@@ -126,7 +135,11 @@ func appendUse(b []byte, e *Entry) []byte {
 	if e.Kind == KindDoor || e.Kind == KindRead {
 		kind = e.Kind
 	}
-	b = appendHead(b, kind, e.Time.UnixNano())
+	if e.Count == 0 {
+		b = appendHead(b, kind, e.Time.UnixNano())
+	} else {
+		b = appendCounted(b, e)
+	}
 	b = binary.BigEndian.AppendUint64(b, e.Index)
 	b = binary.BigEndian.AppendUint32(b, e.Version)
 	b = binary.BigEndian.AppendUint64(b, e.Bytes)
@@ -139,6 +152,15 @@ func appendUse(b []byte, e *Entry) []byte {
 		b = appendText(appendText(b, e.Key), e.Class)
 	}
 	return b
+}
+
+func appendCounted(b []byte, e *Entry) []byte {
+	var since int64
+	if !e.Since.IsZero() {
+		since = e.Since.UnixNano()
+	}
+	b = binary.BigEndian.AppendUint64(append(b, byte(kindCounted)), e.Count)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(since)), uint64(e.Time.UnixNano()))
 }
 
 func appendStart(b []byte, e *Entry) []byte {
@@ -165,7 +187,16 @@ var errEntry = errors.New("its bytes are no entry")
 // decodeEntry is total: whatever the bytes are, it returns an entry that encodes to them again, or an error.
 func decodeEntry(data []byte) (Entry, error) {
 	r := reader{b: data, all: string(data)}
-	e := Entry{Kind: Kind(r.u8()), Time: time.Unix(0, int64(r.u64())).UTC()}
+	e := Entry{Kind: Kind(r.u8())}
+	if e.Kind == kindCounted {
+		if e.Kind, e.Count = KindUse, r.u64(); e.Count == 0 {
+			return Entry{}, errEntry
+		}
+		if since := int64(r.u64()); since != 0 {
+			e.Since = time.Unix(0, since).UTC()
+		}
+	}
+	e.Time = time.Unix(0, int64(r.u64())).UTC()
 	switch e.Kind {
 	case KindUse, KindDoor, KindRead:
 		e.Index, e.Version, e.Bytes, e.Outcome, e.Of, e.Missing = r.u64(), r.u32(), r.u64(), Outcome(r.u8()), r.u64(), r.u64()

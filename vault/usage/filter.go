@@ -33,6 +33,9 @@ func (q Query) wants(e Entry) bool {
 		if !q.chooses(e) {
 			return false
 		}
+		if !e.Since.IsZero() {
+			from = e.Since
+		}
 	case KindGap:
 		from = from.Add(-alarmEvery - FlushEvery)
 	case KindLost:
@@ -49,8 +52,9 @@ func (q Query) chooses(e Entry) bool {
 	named := func(a string) bool {
 		return a == e.Action || strings.HasSuffix(a, ".") && strings.HasPrefix(e.Action, a)
 	}
+	anyKey := e.Count != 0 && e.KeyID == "" // see maxSummaries
 	return (read == q.Reads || read && len(q.Actions) > 0) &&
-		(q.KeyID == "" || q.KeyID == e.KeyID || q.KeyName != "" && q.KeyName == e.KeyID) &&
+		(q.KeyID == "" || anyKey || q.KeyID == e.KeyID || q.KeyName != "" && q.KeyName == e.KeyID) &&
 		(q.Principal == "" || q.Principal == e.Principal || strings.HasSuffix(e.Principal, "/"+q.Principal)) &&
 		(len(q.Actions) == 0 || slices.ContainsFunc(q.Actions, named)) &&
 		(len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, e.Outcome))

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
@@ -113,6 +114,8 @@ type Log struct {
 	refusals [Connections + 1]*refusals
 	room     room
 	readers  *readers
+	shares   shares      // under mu
+	counts   atomic.Bool // see AllowCounts
 
 	// Under mu; see Head.
 	durableHash segment.Hash
@@ -137,7 +140,7 @@ type Log struct {
 func (l *Log) Now() time.Time { return l.cfg.Now() }
 
 // Append records a use in the buffer and gives the entry its number. Where there is no room it waits, and says so: what was decided
-// before is old by then. Into a full log it does not go; that is counted.
+// before is old by then. Into a full log it does not go; that is counted. It gets no number either if it goes into a summary.
 func (l *Log) Append(ctx context.Context, e *Entry) (waited bool, err error) {
 	for {
 		b, err := l.append(e, false)
@@ -210,15 +213,26 @@ func (l *Log) append(e *Entry, durable bool) (*batch, error) {
 	case l.spent && durable:
 		return nil, fmt.Errorf("%w: it has reached its limit of %d MiB; move the oldest files in %s to an archive, or raise usage_log.max_mib", ErrFull, l.cfg.MaxBytes>>20, l.cfg.Dir)
 	case l.full && !durable:
-		l.missing += 1 + e.Missing // a count of refusals or of repeated reads stands for them all
+		l.missing += e.Uses() + e.Missing // a count of refusals or of repeated reads stands for them all
+		return nil, nil
+	}
+	share, single := l.shareOf(e), durable || e.Single
+	switch exceeded := share != nil && share.exceeded(l.shares.room, single); {
+	case exceeded && single:
+		return nil, l.errShare()
+	case exceeded:
+		share.summarise(e)
 		return nil, nil
 	case len(l.pending.buf) > bufferBytes-maxEntry:
 		l.wake()
 		return l.pending, nil
 	}
 	e.Sequence = l.next
-	quiet := l.quiet
+	quiet, before := l.quiet, len(l.pending.buf)
 	l.add(func(b []byte) []byte { return appendUse(b, e) })
+	if share != nil {
+		share.take(int64(len(l.pending.buf)-before+segment.Overhead+datakey.Overhead), single)
+	}
 	if e.quiet {
 		l.quiet = quiet
 	}

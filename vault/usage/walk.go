@@ -95,7 +95,7 @@ func walk(dir string, former *Layout, key *datakey.Key, visit func(Entry) error)
 func (s *Summary) count(e Entry, visit func(Entry) error) error {
 	switch e.Kind {
 	case KindUse:
-		s.Uses++
+		s.Uses += e.Uses()
 	case KindStart:
 		s.Starts++
 	case KindGap:

@@ -28,6 +28,7 @@ func (l *Log) Run(ctx context.Context) error {
 		case <-tick.C:
 			l.countRefusals(countEvery)
 			l.countReads(countEvery)
+			l.recordSummaries()
 			if err = l.lookAtSize(); err == nil {
 				err = l.flush()
 			}
@@ -243,6 +244,7 @@ func (l *Log) judgeSize() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.scarce, l.spent, l.full = scarce, spent, full
+	l.judgeRoom()
 	return nil
 }
 
@@ -333,6 +335,7 @@ func (l *Log) recordGap(now time.Time) {
 func (l *Log) finish(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.addSummaries(0)
 	l.addGap(now)
 	l.add(func(b []byte) []byte { return appendHead(b, KindStop, now.UnixNano()) })
 	l.ending = true

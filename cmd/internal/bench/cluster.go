@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,42 +20,23 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/dev"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// ClusterReport is what `conclave bench cluster` found.
-type ClusterReport struct {
-	Nodes       int `json:"nodes"`
-	Connections int `json:"connections"` // each with one call at a time
-	Bytes       int `json:"bytes"`       // of a message, and of a plaintext
-	// Idle is the processor time that all nodes take while nobody calls, in milliseconds a second. It is not in the cost of operations.
-	Idle       float64 `json:"idle_cpu_ms_per_second"`
-	Operations []Cost  `json:"operations"`
-}
-
-// Cost is what one operation takes.
-type Cost struct {
-	Operation string  `json:"operation"`
-	Rate      float64 `json:"per_second"`
-	CPU       float64 `json:"cpu_us"` // microseconds of processor time of all nodes
-	Median    float64 `json:"median_us"`
-	P99       float64 `json:"p99_us"`
-	// Floor is what the bare libraries take for the same, in the unit that Beside names: microseconds of processor time, or operations per second.
-	Floor  float64 `json:"floor,omitempty"`
-	Ratio  float64 `json:"ratio,omitempty"` // of CPU, or of Rate, to Floor
-	Beside string  `json:"beside,omitempty"`
-}
-
 const (
 	maxConnections = 64
+	maxKeys        = 500_000
+	maxKills       = 1000
 	// entrySize is about what the creation of a key takes in the log, in bytes.
 	entrySize = 700
 	// echoSize is the mean of the request and the reply of an encryption, in bytes.
 	echoSize = 90
 	echoed   = "echo"
 	appended = "append"
+	created  = "create a key"
 )
 
 func clusterCommand(env *cli.Env) *cobra.Command {
@@ -69,7 +50,11 @@ follower. Writes go to the leader.
 
 CPU is the processor time that all nodes together spend on one call, excluding the caller's. A key operation is compared with an
 echo plus the cryptographic primitive, and a key creation with an append. Other load on the machine affects the rates more than the
-ratios.`,
+ratios.
+
+Further rows measure streams, Vault's API, and the share of a node's capacity that one identity gets for RSA. The leader is then
+killed repeatedly while one client signs and writes. Last, a second cluster is filled with keys, and encrypts with all of them in turn.
+With the defaults, all this takes about five minutes.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opt.each < minEach || opt.each > maxEach {
@@ -77,6 +62,9 @@ ratios.`,
 			}
 			if opt.connections < 1 || opt.connections > maxConnections {
 				return fmt.Errorf("--connections %d: use 1 to %d", opt.connections, maxConnections)
+			}
+			if opt.keys < 0 || opt.keys > maxKeys || opt.kills < 0 || opt.kills > maxKills {
+				return fmt.Errorf("--keys %d, --kills %d: use 0 to %d keys, and 0 to %d kills", opt.keys, opt.kills, maxKeys, maxKills)
 			}
 			report, err := opt.run(cmd.Context(), env)
 			switch {
@@ -91,12 +79,17 @@ ratios.`,
 	cmd.Flags().IntVar(&opt.nodes, "nodes", floorNodes, "number of nodes, 1 to 7")
 	cmd.Flags().IntVar(&opt.connections, "connections", 16, "number of connections, each making one call at a time")
 	cmd.Flags().DurationVar(&opt.each, "time", 5*time.Second, "how long each operation is measured")
+	cmd.Flags().IntVar(&opt.keys, "keys", 100_000, "number of keys in the second cluster; 0 leaves that measurement out")
+	cmd.Flags().IntVar(&opt.kills, "kills", 20, "how often the leader is killed, with three nodes or more")
+	listflag.Var(cmd.Flags(), &opt.only, "only", "measure only the `rows` whose names contain one of these texts, and their baselines")
 	return cmd
 }
 
 type clusterOptions struct {
 	nodes, connections int
+	keys, kills        int
 	each               time.Duration
+	only               []string
 }
 
 func (o clusterOptions) run(ctx context.Context, env *cli.Env) (report ClusterReport, err error) {
@@ -114,16 +107,29 @@ func (o clusterOptions) run(ctx context.Context, env *cli.Env) (report ClusterRe
 		return report, err
 	}
 	defer func() { err = errors.Join(err, f.stop()) }()
-	err = dev.Run(ctx, dev.Options{
-		Dir: filepath.Join(dir, "cluster"), Nodes: o.nodes, Stdout: env.Stderr(), Stderr: env.Stderr(),
-		Use: func(ctx context.Context, c *dev.Cluster) error {
-			m := &measurement{clusterOptions: o, cluster: c, floor: f, say: func(format string, args ...any) { fmt.Fprintf(env.Stderr(), format+"\n", args...) }}
-			defer m.close()
-			report, err = m.all(ctx)
-			return err
-		},
+	in := func(name string, measure func(context.Context, *measurement) error) error {
+		return dev.Run(ctx, dev.Options{
+			Dir: filepath.Join(dir, name), Nodes: o.nodes, Stdout: env.Stderr(), Stderr: env.Stderr(), RestartDelay: downTime,
+			Use: func(ctx context.Context, c *dev.Cluster) error {
+				m := &measurement{clusterOptions: o, cluster: c, floor: f, say: env.Say}
+				defer m.close()
+				if err := m.connect(ctx); err != nil {
+					return err
+				}
+				return measure(ctx, m)
+			},
+		})
+	}
+	err = in("cluster", func(ctx context.Context, m *measurement) (err error) {
+		if report, err = m.all(ctx); err == nil && o.nodes >= floorNodes {
+			report.Pauses, err = m.leaderKills(ctx)
+		}
+		return err
 	})
-	return report, err
+	if err == nil && ctx.Err() == nil && o.keys > 0 {
+		err = in("catalog", func(ctx context.Context, m *measurement) error { return m.manyKeys(ctx, &report) })
+	}
+	return report, cmp.Or(err, ctx.Err())
 }
 
 // measurement is one run.
@@ -136,6 +142,9 @@ type measurement struct {
 	uses    []*client.Client // of one node, which does not lead if there is another
 	writes  []*client.Client // of the one that leads
 	created atomic.Int64
+	serves  *vaultpb.NodeStatus // the node of uses
+	leader  string              // its address
+	closers []func()
 }
 
 // load is one operation under measurement.
@@ -144,6 +153,8 @@ type load struct {
 	processes []int
 	call      func(ctx context.Context, connection int) error
 	primitive func() error // that the operation cannot do without
+	callers   int          // at a time; 0: one for each connection
+	compare   comparison
 
 	operations int
 	wall, cpu  time.Duration
@@ -152,6 +163,9 @@ type load struct {
 }
 
 func (m *measurement) close() {
+	for _, close := range m.closers {
+		close()
+	}
 	for _, c := range m.bare {
 		_ = c.Close()
 	}
@@ -176,6 +190,7 @@ func (m *measurement) connect(ctx context.Context) error {
 		return errors.New("the cluster has no leader; try again")
 	}
 	serves := max(slices.IndexFunc(status.GetNodes(), func(n *vaultpb.NodeStatus) bool { return !leads(n) }), 0)
+	m.serves, m.leader = status.GetNodes()[serves], status.GetNodes()[leader].GetAddr()
 	for i := range m.connections {
 		c, err := m.floor.connect()
 		if err != nil {
@@ -220,10 +235,11 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 		if err != nil {
 			return nil, err
 		}
-		l := &load{name: "sign " + string(a), processes: nodes, primitive: primitive, call: func(ctx context.Context, i int) error {
+		l := &load{name: "sign " + string(a), processes: nodes, primitive: primitive, compare: besideEchoAndPrimitive}
+		l.call = func(ctx context.Context, i int) error {
 			_, err := m.uses[i].Sign(ctx, &vaultpb.SignRequest{Name: name, Data: message})
 			return err
-		}}
+		}
 		if a.Family() == hsm.FamilyCipher {
 			l.name, l.call = "encrypt "+string(a), func(ctx context.Context, i int) error {
 				_, err := m.uses[i].Encrypt(ctx, &vaultpb.EncryptRequest{Name: name, Plaintext: message})
@@ -232,37 +248,69 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 		}
 		all = append(all, l)
 	}
-	return append(all,
-		&load{name: "get a key", processes: nodes, call: func(ctx context.Context, i int) error {
+	all = append(all,
+		&load{name: "get a key", processes: nodes, compare: cpuBeside(all[1].name), call: func(ctx context.Context, i int) error {
 			_, err := m.uses[i].GetKey(ctx, &vaultpb.GetKeyRequest{Name: "bench/" + string(uses[0])})
 			return err
 		}},
 		&load{name: appended, processes: floor, call: send(appendMethod, entrySize)},
-		&load{name: "create a key", processes: nodes, call: func(ctx context.Context, i int) error {
+		&load{name: created, processes: nodes, compare: rateBeside(appended), call: func(ctx context.Context, i int) error {
 			name := fmt.Sprintf("bench/made/%d", m.created.Add(1))
 			_, err := m.writes[i].CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: name, Algorithm: string(uses[0])})
 			return err
-		}}), nil
+		}})
+	for _, more := range moreLoads {
+		some, err := more(m, ctx, all)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
+	}
+	return m.chosen(all), nil
+}
+
+// moreLoads make further rows, in the order of the report. They get the rows so far.
+var moreLoads = []func(*measurement, context.Context, []*load) ([]*load, error){
+	(*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).shareLoads,
+}
+
+// chosen applies --only.
+func (m *measurement) chosen(all []*load) []*load {
+	if len(m.only) == 0 {
+		return all
+	}
+	wanted := map[string]bool{}
+	for _, l := range slices.Backward(all) { // a baseline stands before its rows
+		if wanted[l.name] || slices.ContainsFunc(m.only, func(part string) bool { return strings.Contains(l.name, part) }) {
+			wanted[l.name], wanted[l.compare.baseline] = true, true
+		}
+	}
+	return slices.DeleteFunc(all, func(l *load) bool { return !wanted[l.name] })
 }
 
 func (m *measurement) all(ctx context.Context) (ClusterReport, error) {
 	report := ClusterReport{Nodes: len(m.cluster.Addresses()), Connections: m.connections, Bytes: size}
-	if err := m.connect(ctx); err != nil {
-		return report, err
-	}
 	loads, err := m.loads(ctx)
 	if err != nil {
 		return report, err
 	}
+	if report.Idle, err = m.measure(ctx, loads); err == nil {
+		report.Operations = costs(loads)
+	}
+	return report, err
+}
+
+// measure runs the loads in turns, and returns ClusterReport.Idle.
+func (m *measurement) measure(ctx context.Context, loads []*load) (float64, error) {
 	for _, l := range loads { // connections, caches and stacks are warm when it counts
 		if err := m.turn(ctx, l, m.each/(2*rounds)); err != nil {
-			return report, err
+			return 0, err
 		}
 		l.operations, l.wall, l.cpu, l.latencies = 0, 0, 0, nil
 	}
 	nodes, err := m.cluster.Processes()
 	if err != nil {
-		return report, err
+		return 0, err
 	}
 	atRest, bareAtRest := &load{processes: nodes}, &load{processes: []int{m.floor.cmd.Process.Pid}}
 	for i := range rounds { // in turns, so that what else the machine does meets all
@@ -271,24 +319,24 @@ func (m *measurement) all(ctx context.Context) (ClusterReport, error) {
 			return bareAtRest.during(func() error { return sleep(ctx, m.each/rounds) })
 		})
 		if err != nil {
-			return report, err
+			return 0, err
 		}
 		for _, l := range loads {
 			if err := m.turn(ctx, l, m.each/rounds); err != nil {
-				return report, err
+				return 0, err
 			}
 		}
 	}
-	report.Idle = 1000 * atRest.share()
 	for _, l := range loads {
 		idle := atRest
 		if l.name == echoed || l.name == appended {
 			idle = bareAtRest
+		} else if len(l.processes) < len(nodes) { // it asks how busy one node is
+			continue
 		}
 		l.cpu -= time.Duration(idle.share() * float64(l.wall))
 	}
-	report.Operations = costs(loads)
-	return report, nil
+	return 1000 * atRest.share(), nil
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -302,11 +350,11 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // turn calls on all connections at once for about d.
 func (m *measurement) turn(ctx context.Context, l *load, d time.Duration) error {
-	latencies := make([][]time.Duration, m.connections)
+	latencies := make([][]time.Duration, cmp.Or(l.callers, m.connections))
 	err := l.during(func() error {
 		g, running := errgroup.WithContext(ctx)
 		start := time.Now()
-		for i := range m.connections {
+		for i := range latencies {
 			g.Go(func() error {
 				for began := start; began.Sub(start) < d; {
 					if err := l.call(running, i); err != nil {
@@ -360,48 +408,4 @@ func cpuOf(processes []int) (sum time.Duration, err error) {
 		sum += time.Duration(t.Nano())
 	}
 	return sum, nil
-}
-
-func costs(loads []*load) []Cost {
-	var all []Cost
-	var echo, bareWrites float64
-	for _, l := range loads {
-		slices.Sort(l.latencies)
-		at := func(share float64) float64 { return micros(l.latencies[int(share*float64(len(l.latencies)-1))]) }
-		c := Cost{Operation: l.name, Rate: float64(l.operations) / l.wall.Seconds(), CPU: micros(l.cpu) / float64(l.operations), Median: at(0.5), P99: at(0.99)}
-		switch {
-		case l.name == echoed:
-			echo = c.CPU
-		case l.name == appended:
-			bareWrites = c.Rate
-		case l.primitive != nil:
-			c.Floor, c.Beside = echo+1e6/l.own.perCPU(), "echo and primitive, cpu"
-			c.Ratio = c.CPU / c.Floor
-		case bareWrites > 0:
-			c.Floor, c.Beside, c.Ratio = bareWrites, "append, per second", c.Rate/bareWrites
-		default:
-			c.Floor, c.Beside, c.Ratio = all[1].CPU, all[1].Operation+", cpu", c.CPU/all[1].CPU
-		}
-		all = append(all, c)
-	}
-	return all
-}
-
-func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-func (r ClusterReport) text() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%d nodes, %d connections, %d bytes; idle: %.1f ms of processor time a second\n\n", r.Nodes, r.Connections, r.Bytes, r.Idle)
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "OPERATION\tPER SECOND\tCPU US\tMEDIAN US\tP99 US\tFLOOR\tRATIO\tBESIDE")
-	for _, c := range r.Operations {
-		fmt.Fprintf(w, "%s\t%.0f\t%.1f\t%.0f\t%.0f\t", c.Operation, c.Rate, c.CPU, c.Median, c.P99)
-		if c.Beside == "" {
-			fmt.Fprintln(w, "-\t-\t-")
-			continue
-		}
-		fmt.Fprintf(w, "%.1f\t%.2f\t%s\n", c.Floor, c.Ratio, c.Beside)
-	}
-	_ = w.Flush() // a strings.Builder takes everything
-	return b.String()
 }

@@ -216,7 +216,11 @@ func cached(ctx context.Context, t token.Token, k hsm.WrappedKey, d time.Duratio
 // resident is the memory of the process that is in use, in bytes (proc(5), statm); 0 if the system does not tell.
 func resident() float64 {
 	debug.FreeOSMemory() // what Go keeps for later would hide what is used
-	statm, err := os.ReadFile("/proc/self/statm")
+	return residentOf("self")
+}
+
+func residentOf(process string) float64 {
+	statm, err := os.ReadFile("/proc/" + process + "/statm")
 	fields := bytes.Fields(statm)
 	if err != nil || len(fields) < 2 {
 		return 0

@@ -55,6 +55,9 @@ type Config struct {
 	Join Join `yaml:"join"`
 	// Capacity is the number of cores that all clients together may keep busy. Default: three quarters of the machine's.
 	Capacity float64 `yaml:"capacity"`
+	// ClientMemoryMiB bounds the memory for clients' large requests, unread replies and streams, 32 to 65536. At the limit, the identity
+	// that holds most is refused or disconnected. Each stream reserves 4 MiB, and streams get half. Default: 256.
+	ClientMemoryMiB int `yaml:"client_memory_mib"`
 	// Network selects the Raft timers: lan (the default), or wan for nodes that are over 50 ms apart.
 	Network string `yaml:"network"`
 	// Log configures the program's own log on standard error.
@@ -363,6 +366,9 @@ func (c Config) validate() error {
 	}
 	if c.Capacity != 0 && !(c.Capacity >= 0.1 && c.Capacity <= 1000) {
 		errs = append(errs, fmt.Errorf("capacity: %v; give 0.1 to 1000 cores, or leave it out", c.Capacity))
+	}
+	if c.ClientMemoryMiB != 0 && (c.ClientMemoryMiB < 32 || c.ClientMemoryMiB > 65536) {
+		errs = append(errs, fmt.Errorf("client_memory_mib: %d; give 32 to 65536, or leave it out for 256", c.ClientMemoryMiB))
 	}
 	return errors.Join(errs...)
 }

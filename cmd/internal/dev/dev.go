@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,6 +68,8 @@ type Options struct {
 	Stderr io.Writer
 
 	masterless bool // forming ends when the nodes have joined
+	// RestartDelay is how long a node that has exited stays down; 0: five seconds.
+	RestartDelay time.Duration
 }
 
 // Names and sizes of the demonstration.
@@ -159,7 +162,7 @@ func (d *dev) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		f := &forming{dev: d, start: func(p place) {
-			proc := &process{id: p.ID, l: d.layout, say: d.say, wake: d.wake, env: d.env}
+			proc := &process{id: p.ID, l: d.layout, say: d.say, wake: d.wake, env: d.env, delay: cmp.Or(d.opt.RestartDelay, restartDelay)}
 			g.Go(func() error { return proc.supervise(ctx, d.formed) })
 		}}
 		bounded, cancel := context.WithTimeout(ctx, formTime)
@@ -248,20 +251,22 @@ func (c *Cluster) Addresses() []string { return c.dev.addresses() }
 
 // Administrator connects to nodes with a certificate of its own: what one identity may write in some minutes is limited.
 func (c *Cluster) Administrator(ctx context.Context, name string, addrs ...string) (*client.Client, error) {
+	cfg, err := c.AdministratorConfig(ctx, name, addrs...)
+	if err != nil {
+		return nil, err
+	}
+	return client.New(cfg)
+}
+
+// AdministratorConfig is Administrator for a caller that makes its own connections.
+func (c *Cluster) AdministratorConfig(ctx context.Context, name string, addrs ...string) (client.Config, error) {
 	admin, err := c.dev.client(adminName, c.Addresses()...)
 	if err != nil {
-		return nil, err
+		return client.Config{}, err
 	}
-	defer admin.Close()
+	defer func() { _ = admin.Close() }()
 	cert, err := issue(ctx, admin, fsm.RoleAdministrator, name)
-	if err != nil {
-		return nil, err
-	}
-	ca, err := os.ReadFile(c.dev.secret("ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	return client.New(client.Config{Addresses: addrs, CACert: ca, Certificate: cert})
+	return client.Config{Addresses: addrs, CACert: admin.CACert(), Certificate: cert}, err
 }
 
 // Processes are the pids of the nodes.

@@ -25,11 +25,12 @@ const (
 
 // process is one node's process, started again when it ends.
 type process struct {
-	id   string
-	l    layout
-	say  func(string, ...any)
-	wake func() // the node was started again and is sealed
-	env  []string
+	id    string
+	l     layout
+	say   func(string, ...any)
+	wake  func() // the node was started again and is sealed
+	env   []string
+	delay time.Duration // before a restart
 
 	mu       sync.Mutex
 	cmd      *exec.Cmd
@@ -85,10 +86,10 @@ func (p *process) supervise(ctx context.Context, formed <-chan struct{}) error {
 			default:
 				return fmt.Errorf("%s exited (%v); its log: %s\n%s", p.id, err, p.l.log(p.id), tail(p.l.log(p.id)))
 			}
-			p.say("%s exited (%v); restarting it in %s", p.id, err, restartDelay)
+			p.say("%s exited (%v); restarting it in %s", p.id, err, p.delay)
 		}
 		select {
-		case <-time.After(restartDelay):
+		case <-time.After(p.delay):
 		case <-ctx.Done():
 			return nil
 		}

@@ -48,6 +48,7 @@ func (n *node) facts() alert.Facts {
 		Leaderless: !led, OtherTree: n.replica.Differs() != nil || n.cluster.Leases.Disputed(), Clock: plane.Clock.Alarm(),
 		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(), Anchor: n.vault.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
+	f.Summarised = n.usage.Summarised()
 	// A node that has started without a quorum may have no state, and is sealed all the same.
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil

@@ -307,7 +307,7 @@ func (n *node) newAPI(l net.Listener) (err error) {
 	}
 	n.api = transport.New(pipeline.Config{
 		Node: n.cfg.Node, Vault: n.vault, Listener: l, Certificate: n.shown.now.Load, AllowTLS12: n.cfg.AllowTLS12,
-		Logger: n.log, Capacity: n.cfg.Capacity, Metrics: n.newRegistry(), Tracer: n.tracer,
+		Logger: n.log, Capacity: n.cfg.Capacity, Memory: n.cfg.ClientMemoryMiB << 20, Metrics: n.newRegistry(), Tracer: n.tracer,
 	}, n.answers())
 	return nil
 }

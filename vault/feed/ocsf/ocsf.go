@@ -60,6 +60,7 @@ func Append(b []byte, r feed.Record) []byte {
 		Raw(`,"type_uid":`).Int(class.id*100+activity.id).Text("type_name", class.name+": "+activity.name).
 		Raw(`,"severity_id":`).Int(severity.id).Text("severity", severity.name).
 		Count("status_id", uint64(status.id)).Text("status", status.name).Text("status_code", r.Outcome).Text("message", r.Reason).
+		Count("count", r.Count).
 		Raw(`,"metadata":{"version":"`+Version+`","product":{"name":"Conclave","vendor_name":"Conclave"}`).
 		Text("uid", r.ID).Text("tenant_uid", r.Cluster).Text("log_name", string(r.Type)).Text("event_code", action).Raw("}")
 	switch class {

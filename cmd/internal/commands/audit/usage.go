@@ -39,9 +39,19 @@ func usageCommand(e *cli.Env) *cobra.Command {
 var useTable = cli.Layout{
 	Brief: []cli.Column{
 		cli.At("time"), cli.At("node"), {Title: "ACTION", Value: func(o cli.Object) any { return strings.TrimPrefix(cli.TextOf(o.Get("action")), "key.") }},
-		{Title: "KEY", Value: func(o cli.Object) any { return shortened(cli.TextOf(o.Get("key"))) }}, {Title: "BY", Value: cli.Who("principal")}, {Title: "OUTCOME", Value: because("outcome")},
+		{Title: "KEY", Value: func(o cli.Object) any { return shortened(cli.TextOf(o.Get("key"))) }}, {Title: "BY", Value: cli.Who("principal")},
+		{Title: "OUTCOME", Value: useOutcome},
 	},
-	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id"),
+	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id", "count"),
+}
+
+// useOutcome says how many uses a record stands for, if it is that of a batch or a summary. A column's value has no type.
+func useOutcome(o cli.Object) any {
+	text := cli.TextOf(because("outcome")(o))
+	if count := cli.TextOf(o.Get("count")); count != "" && count != "0" {
+		return count + " uses " + text
+	}
+	return text
 }
 
 func usageList(e *cli.Env) *cobra.Command {
@@ -56,6 +66,8 @@ With -o json, this is reported under "unanswered".
 
 The list includes refused key operations, other refused requests and refused connections. With --reads, it instead shows who read
 logs, certificates and shares. Each node applies the filters to its own log.
+
+One line can stand for several uses, and then gives their count: the items of a batch, or a summary of a heavy user's calls.
 
 A line with the outcome not-recorded marks where a node could not record uses, or may have lost records because it was killed.
 

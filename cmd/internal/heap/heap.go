@@ -1,0 +1,35 @@
+// Package heap paces the garbage collector of a node. By default Go lets a heap double between collections. That makes a node with few
+// keys collect all the time, and one with many keys take twice the memory that they need.
+package heap
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+const (
+	// leastGrowth is what the heap may grow by in any case, in bytes.
+	leastGrowth = 48 << 20
+	// A large heap may grow by leastPercent. Collecting sooner would take more of the processor than key operations do.
+	leastPercent, mostPercent = 50, 400
+)
+
+// Pace adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.
+func Pace() {
+	if os.Getenv("GOGC") == "" {
+		adjust(struct{}{})
+	}
+}
+
+func adjust(struct{}) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	debug.SetGCPercent(percent(live[0].Value.Uint64()))
+	runtime.AddCleanup(new(*byte), adjust, struct{}{}) // the next collection frees it
+}
+
+func percent(live uint64) int {
+	return int(min(max(100*leastGrowth/max(live, 1), leastPercent), mostPercent))
+}

@@ -1,0 +1,117 @@
+package pipeline
+
+import (
+	"container/list"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/conclave-vault/conclave/transport/kind"
+)
+
+var errUnread = errors.New("the client is not reading its replies, and the node needs the memory")
+
+// memory bounds what clients make the node hold: large requests while they are answered, replies that wait for their readers, and
+// the buffers of streams. A reply's call has ended and holds no slot, so nothing else counts it.
+type memory struct {
+	node  string
+	limit int // bytes
+
+	mu      sync.Mutex
+	held    list.List // of *holding, the oldest first
+	bytes   int
+	of      map[string]int // bytes by identity
+	streams map[string]int // by identity
+	open    int            // streams
+}
+
+func newMemory(node string, limit int) *memory {
+	return &memory{node: node, limit: limit, of: map[string]int{}, streams: map[string]int{}}
+}
+
+type holding struct {
+	who  string
+	size int
+	end  func(error) // ends its connection
+}
+
+// add counts bytes until free is called. Beyond the limit the identity that has most loses the connection with its oldest holding.
+func (m *memory) add(v *visitor, size int) (free func()) {
+	if v.exit == nil { // no connection waits
+		return func() {}
+	}
+	var over []*holding
+	m.mu.Lock()
+	place := m.held.PushBack(&holding{v.name, size, v.exit.end})
+	m.of[v.name] += size
+	for m.bytes += size; m.bytes > m.limit; {
+		most, oldest := m.most(), m.held.Front()
+		for m.of[oldest.Value.(*holding).who] != most {
+			oldest = oldest.Next()
+		}
+		over = append(over, m.remove(oldest))
+	}
+	m.mu.Unlock()
+	for _, h := range over {
+		h.end(errUnread)
+	}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.remove(place)
+	}
+}
+
+// hold is add for a request, which can still be refused. That happens before the limit, so that replies have room.
+func (m *memory) hold(v *visitor, size int) (free func(), err error) {
+	m.mu.Lock()
+	own := m.of[v.name]
+	refused := own > 0 && m.bytes+size > m.limit-m.limit/4 && own+size >= m.most()
+	m.mu.Unlock()
+	if refused {
+		return nil, m.refusal("your requests and unread replies take most of the memory that node %s has for clients")
+	}
+	return m.add(v, size), nil
+}
+
+// holdStream reserves the most that a stream can hold. Streams get half of the memory, and those of one identity a quarter.
+func (m *memory) holdStream(v *visitor) (free func(), err error) {
+	m.mu.Lock()
+	most := m.limit / 2 / streamBytes
+	if m.open >= most || m.streams[v.name] >= max(most/2, 1) {
+		m.mu.Unlock()
+		return nil, m.refusal("node %s has no memory for another stream; use unary calls or Batch")
+	}
+	m.open++
+	m.streams[v.name]++
+	m.mu.Unlock()
+	freeBytes := m.add(v, streamBytes)
+	return func() {
+		freeBytes()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.open--
+		if m.streams[v.name]--; m.streams[v.name] == 0 {
+			delete(m.streams, v.name)
+		}
+	}, nil
+}
+
+func (m *memory) refusal(format string) error {
+	return kind.New(kind.Limit, fmt.Sprintf(format, m.node), map[string]string{kind.MetaNode: m.node, kind.MetaRetryAfter: "1"})
+}
+
+// most is what the identity with most holds; mu is held, and something is.
+func (m *memory) most() int { return slices.Max(slices.Collect(maps.Values(m.of))) }
+
+// remove may be called twice for one holding; mu is held.
+func (m *memory) remove(place *list.Element) *holding {
+	h := m.held.Remove(place).(*holding)
+	if m.of[h.who] -= h.size; m.of[h.who] == 0 {
+		delete(m.of, h.who)
+	}
+	m.bytes, h.size = m.bytes-h.size, 0
+	return h
+}

@@ -1,0 +1,147 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/usage"
+)
+
+// Batch lets the uses of one request share their records and their deciding checks. Each use is still authorised and charged before the
+// HSM is called. But where the request's context has a Batch under BatchKey, the result of Use must be kept back until Release has
+// decided about it. The zero Batch is ready, and it is for one goroutine.
+type Batch struct {
+	// Item is the caller's number for the uses that follow.
+	Item int
+
+	groups []*group
+	found  map[groupKey]*group
+
+	// last is the group of the latest use, while the next may rely on its first check. key is its working copy, once one was needed.
+	last       *group
+	key        Key
+	releaseKey func()
+}
+
+type batchKey struct{}
+
+// BatchKey is the key under which a request's context has its *Batch.
+var BatchKey any = batchKey{} // context keys have no type
+
+// groupKey is what uses must have in common to be decided and recorded as one.
+type groupKey struct {
+	*decision
+	limit   *block
+	outcome usage.Outcome
+}
+
+type group struct {
+	groupKey
+	guard *Guard
+	req   Request // with the bytes of all its uses
+	first verdict
+	used  error
+	items []int
+}
+
+// errApart: a grant now looks at each use by itself, so a decision about one says nothing of the others.
+var errApart = errors.New("the uses of the batch must be decided one by one")
+
+// hold keeps a use for Batch.Release, unless the request has no Batch or the use is unlike any other.
+func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge, used error) bool {
+	b, _ := ctx.Value(BatchKey).(*Batch)
+	if b == nil || !first.remembered || first.sel.approval || first.sel.exception || !g.cfg.Uses.Counts() {
+		return false
+	}
+	key := groupKey{first.decision, c.limit, outcomeOf(used)}
+	if key.outcome == 0 {
+		return false
+	}
+	in := b.found[key]
+	if in == nil {
+		in = &group{groupKey: key, guard: g, req: *req, first: first, used: used}
+		in.req.Bytes = 0
+		if b.found == nil {
+			b.found = map[groupKey]*group{}
+		}
+		b.groups, b.found[key] = append(b.groups, in), in
+	}
+	in.req.Bytes += req.Bytes
+	in.items = append(in.items, b.Item)
+	if in != b.last {
+		b.Pause()
+	}
+	b.last, in.first = in, first
+	return true
+}
+
+// repeat is Use for a request that asks what the batch's last one did, of the same state. It needs no first check of its own, and no
+// visit to the cache. If it is not done, nothing has been charged or computed.
+func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(context.Context, Key, Selected) error) (done bool, _ error) {
+	first := b.last.first
+	if first.state != g.cfg.State() || first.req != req.question() || first.accounts.forgotten() || first.forwarded() {
+		return false, nil
+	}
+	if b.key == nil {
+		var err error
+		if b.key, b.releaseKey, err = g.open(ctx, first.sel); err != nil {
+			return false, nil
+		}
+	}
+	c, short := g.charge(first, req.Bytes)
+	if short != nil {
+		return false, nil
+	}
+	policy.Note(ctx, req.Op)
+	used := use(ctx, b.key, first.selected())
+	if isDead(used) {
+		c.refund()
+		b.Pause()
+		return false, nil
+	}
+	if used == nil && b.last.groupKey == (groupKey{first.decision, c.limit, usage.Done}) {
+		b.last.req.Bytes += req.Bytes
+		b.last.items = append(b.last.items, b.Item)
+		return true, nil
+	}
+	again := *req
+	again.Version = first.sel.Version.Version
+	g.hold(ctx, &again, first, c, used) // it holds all but an error that shows nothing of the key
+	return true, used
+}
+
+// Pause makes the next use pass a first check of its own. Call it now and then, so that a long batch stops when the lease has run out.
+func (b *Batch) Pause() {
+	if b.key != nil {
+		b.releaseKey()
+	}
+	b.last, b.key, b.releaseKey = nil, nil, nil
+}
+
+// Release records the uses that were held, and makes their deciding checks. It returns the items whose results must not leave, in
+// order. They are recorded as withheld; run each again without a Batch to learn why, or to get a result that may leave.
+func (b *Batch) Release(ctx context.Context) (withheld []int) {
+	b.Pause()
+	groups := b.groups
+	*b = Batch{}
+	for _, in := range groups {
+		if len(in.items) > 1 {
+			in.req.count = uint64(len(in.items))
+		}
+		if _, err := in.guard.release(ctx, in.req, in.first, charge{limit: in.limit}, in.used); err != nil {
+			withheld = append(withheld, in.items...)
+		}
+	}
+	slices.Sort(withheld)
+	return slices.Compact(withheld)
+}
+
+// outgrown holds a result back if what allows it now is not what it was made under.
+func (r *Request) outgrown(sel *Selected) error {
+	if r.count > 1 && sel.conditional {
+		return errApart
+	}
+	return r.unapproved(sel)
+}
