@@ -28,7 +28,7 @@ var Contents = []Section{
 		"jwt", "sign-release", "cosign", "sign-deb", "sign-code",
 	}},
 	{"Guides: access and approvals", "guides", []string{
-		"onboarding", "certificates", "tokens", "login", "company-identities", "four-eyes", "from-vault",
+		"onboarding", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "from-vault",
 	}},
 	{"Guides: audit", "guides", []string{
 		"audit", "auditor", "reports", "compliance", "syslog", "siem",

@@ -71,7 +71,7 @@ func (a Access) widens(from, to string) bool {
 func classSubject(name string) string { return "class/" + name }
 
 func (c CreateClass) apply(x *execution) error {
-	if err := ValidClass(c.Class); err != nil {
+	if err := cmp.Or(ValidClass(c.Class), x.admitsNames(c.Class.DecryptWithoutQuorumFor...)); err != nil {
 		return err
 	}
 	if x.state.Classes().Record(c.Class.Name) != nil {
@@ -103,7 +103,7 @@ func (c CreateClass) replay(r *restore) Taken {
 
 // apply is a restriction if it forbids anything: nodes that have not applied it go by the old controls.
 func (c UpdateClass) apply(x *execution) error {
-	if err := ValidClass(c.Class); err != nil {
+	if err := cmp.Or(ValidClass(c.Class), x.admitsNames(c.Class.DecryptWithoutQuorumFor...)); err != nil {
 		return err
 	}
 	was, err := x.changeableClass(c.Class.Name)

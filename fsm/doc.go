@@ -23,7 +23,7 @@
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued
-//	identities             identity, names, normalise, certificates, bind, token, foreign, session, factor, securitykey
+//	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, words
 //	nodes                  nodes, capability, serving, authority, restart, view
 //	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master

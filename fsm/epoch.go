@@ -437,7 +437,7 @@ func (c ReleaseKeys) check(x *execution) error {
 		}
 	}
 	if (c.Label != Label{}) {
-		if err := ValidLabel(c.Label); err != nil {
+		if err := cmp.Or(ValidLabel(c.Label), x.admitsUsers(c.Label)); err != nil {
 			return err
 		}
 	}

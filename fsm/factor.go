@@ -11,7 +11,7 @@ const (
 	FactorLife = 5 * time.Minute
 	// FactorStep is the period of TOTP (RFC 6238).
 	FactorStep = 30 * time.Second
-	// FactorKey seals the secrets of second factors, so that no disk or backup has one in clear.
+	// FactorKey seals the secrets of second factors and of providers, so that no disk or backup has one in clear.
 	FactorKey KeyName = OwnKeys + "factors"
 	// ShowFactor says what to do where one is missing.
 	ShowFactor = "verify it with conclave factor verify, or log in again"
@@ -107,7 +107,7 @@ func (c EnrolFactor) apply(x *execution) error {
 	who := x.entry.Actor
 	if was := x.state.Factors().Of(who); was != nil && was.Step != 0 {
 		return refuse(CodeExists, "you already have a second factor; if its device is lost, ask for a reset: conclave factor reset %s",
-			WhoOf(who))
+			Quoted(WhoOf(who)))
 	}
 	f, err := x.enrolling()
 	if err := cmp.Or(err, validSize("the sealed secret", c.Sealed, 1, maxSealedFactor)); err != nil {

@@ -193,7 +193,7 @@ func (c TrustAuthority) apply(x *execution) error {
 	}
 	told := Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: a.Match, Reason: c.Reason, Detail: "identity=" + a.Identity + " groups=" + joined(a.Groups)}
 	if p := a.Provider; p != nil {
-		told.To, told.Detail = p.Issuer, fmt.Sprintf("audience=%s identity=%s groups=%s", p.Audience, p.IdentityClaim, p.GroupsClaim)
+		told.To, told.Detail = p.Issuer, fmt.Sprintf("audience=%s identity=%s groups=%s", p.Audience, p.IdentityClaim, p.GroupsClaim)+p.detail()
 	}
 	told.Detail += fmt.Sprintf(" max_life=%s certificates=%s", a.MaxLife, joined(sums))
 	x.emit(told)
@@ -362,7 +362,7 @@ func (c DenyForeign) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if err := c.check(); err != nil {
+	if err := c.check(x, &a); err != nil {
 		return err
 	}
 	names := []string{c.Identity}
@@ -388,7 +388,7 @@ func (c DenyForeign) apply(x *execution) error {
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged
 	told := func(from, to, name string) {
-		x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: to, Reason: c.Reason, Detail: "serial=" + c.Serial + " identity=" + name})
+		x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: to, Reason: c.Reason, Detail: "serial=" + c.Serial + " identity=" + Quoted(name)})
 	}
 	if c.Undo {
 		a.Denied, fresh = slices.Delete(slices.Clone(a.Denied), first, first+1), nil
@@ -420,14 +420,16 @@ func (c DenyForeign) replay(r *restore) Taken {
 	return r.repeat(clusterSubject, parts...)
 }
 
-func (c DenyForeign) check() error {
+func (c DenyForeign) check(x *execution, a *ForeignAuthority) error {
 	switch {
 	case (c.Serial == "") == (c.Identity == ""):
 		return invalid("a denial needs either a serial number or an identity")
 	case c.Serial != "" && (!isLowerHex(c.Serial) || len(c.Serial) > maxSerial):
 		return invalid("serial %q is not lower-case hex of at most %d digits", clip(c.Serial), maxSerial)
-	case c.Identity != "" && !IsForeignName(c.Identity):
+	case c.Identity != "" && !isPlainName(c.Identity) && (a.Provider == nil || !IsForeignName(c.Identity)):
 		return invalid("%q is not a valid client name", clip(c.Identity))
+	case c.Identity != "":
+		return cmp.Or(x.admitsNames(Who(c.Authority+"/"+c.Identity)), ValidReason(c.Reason))
 	}
 	return ValidReason(c.Reason)
 }

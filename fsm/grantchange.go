@@ -169,7 +169,7 @@ func (c ChangeGrants) check(x *execution) error {
 func (g Grant) check(x *execution) error {
 	normal, err := g.Normal()
 	if err == nil {
-		err = x.state.admitsActions(normal.Actions)
+		err = cmp.Or(x.admitsNames(normal.Who), x.state.admitsActions(normal.Actions))
 	}
 	switch {
 	case err != nil:
@@ -203,8 +203,10 @@ func (g Grant) check(x *execution) error {
 			return err
 		}
 	}
-	if _, err := ParseWho(string(g.Owner)); g.Owner != "" && err != nil {
-		return err
+	if owner, err := ParseWho(string(g.Owner)); g.Owner != "" {
+		if err := cmp.Or(err, x.admitsNames(owner)); err != nil {
+			return err
+		}
 	}
 	return g.Who.known(x.state)
 }

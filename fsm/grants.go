@@ -107,7 +107,7 @@ func (r Rule) String() string {
 	if r.Deny {
 		text = "deny "
 	}
-	return text + string(r.Who) + " " + strings.Join(r.Actions, ",") + " " + strings.ReplaceAll(string(r.Scope), "*", "'*'") + r.Conditions()
+	return text + Quoted(r.Who) + " " + strings.Join(r.Actions, ",") + " " + strings.ReplaceAll(string(r.Scope), "*", "'*'") + r.Conditions()
 }
 
 // Conditions are the rule's as flags, each behind a blank.
@@ -310,7 +310,9 @@ type accessIndex struct {
 	groups map[Who][]Who
 
 	denies    map[Who]map[Scope][]*Grant
-	spellings map[string][]Who // foreign names that a deny reaches, by their lower case
+	spellings map[string][]Who // foreign names that a deny reaches, by their folded form
+
+	groupDenied map[string]bool // by authority: a deny names one of its groups
 }
 
 // index is for published states: commands read the tables themselves.

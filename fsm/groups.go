@@ -30,18 +30,11 @@ func groupWho(name string) Who { return Who("@" + name) }
 func ParseWho(text string) (Who, error) {
 	w := Who(strings.TrimPrefix(strings.TrimPrefix(text, "user/"), "foreign/"))
 	first, name, parted := strings.Cut(strings.TrimPrefix(string(w), "@"), "/")
-	if !isName(first, 64) || parted && !IsForeignName(name) || parted && w.IsGroup() && isRole(first) {
+	if !isName(first, 64) || parted && !IsForeignName(name) || parted && isRole(first) && (w.IsGroup() || !w.plain()) {
 		return "", invalid("%q is not an identity or group: write bob, administrator/ada, @GROUP, or AUTHORITY/NAME or @AUTHORITY/GROUP for "+
 			"users of a provider", clip(text))
 	}
 	return w, nil
-}
-
-// IsForeignName accepts what a provider calls a person, a program or a group: mail addresses, system:serviceaccount:shop:api, /teams/checkout.
-func IsForeignName(s string) bool {
-	return s != "" && len(s) <= maxShort && !strings.ContainsFunc(s, func(r rune) bool {
-		return r > '~' || !isAlphanumeric(byte(r)) && !strings.ContainsRune("._-@:+~/|", r)
-	})
 }
 
 // isRole reports whether an actor can have a role of this name. So no authority can have it.
@@ -88,8 +81,12 @@ func (w Who) known(s *State) error {
 	actor := w.Actor(s.cluster.ID)
 	switch _, has := s.identities.Get(actor); {
 	case w.Authority() != "":
-		if s.Foreign().Authority(w.Authority()) == nil {
+		a := s.Foreign().Authority(w.Authority())
+		if a == nil {
 			return refuse(CodeNotFound, "no external CA or provider %q is trusted; see conclave pki trusted", w.Authority())
+		}
+		if a.Provider == nil && !w.plain() {
+			return invalid("%q cannot be a client of an external CA: its names have only letters, digits and ._-@:+/|", clip(string(w)))
 		}
 	case w.IsGroup():
 		if s.Access().Group(string(w[1:])) == nil {
@@ -217,10 +214,10 @@ func (c ChangeGroup) apply(x *execution) error {
 		x.state.groups.Delete(c.Name)
 	}
 	for _, who := range c.Remove {
-		x.emit(Event{Subject: "group/" + c.Name, From: "member", Reason: c.Reason, Detail: "who=" + string(who)})
+		x.emit(Event{Subject: "group/" + c.Name, From: "member", Reason: c.Reason, Detail: "who=" + Quoted(who)})
 	}
 	for _, m := range c.Add {
-		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: "who=" + string(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")})
+		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: "who=" + Quoted(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")})
 	}
 	return nil
 }
@@ -273,7 +270,7 @@ func (c ChangeGroup) changed(x *execution) (Group, error) {
 
 func (m Member) check(x *execution) error {
 	who, err := ParseWho(string(m.Who))
-	switch {
+	switch err = cmp.Or(err, x.admitsNames(who)); {
 	case err != nil:
 		return err
 	case who != m.Who || who.IsGroup():

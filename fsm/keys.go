@@ -115,7 +115,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := ValidKeyName(string(c.Name)); err != nil {
 		return err
 	}
-	if err := validLabels(c.Labels); err != nil {
+	if err := cmp.Or(validLabels(c.Labels), x.admitsUsers(c.Labels...)); err != nil {
 		return err
 	}
 	if err := validMetadata(c.Metadata); err != nil {
@@ -329,7 +329,7 @@ func (k Key) Users() []string {
 // usersDetail says in the log who may use the key, which an auditor asks long after.
 func (k Key) usersDetail() string {
 	if names := k.Users(); len(names) != 0 {
-		return " users=" + strings.Join(names, ",")
+		return " users=" + quotedList(names)
 	}
 	return ""
 }

@@ -334,7 +334,7 @@ func (c UpdateKey) takesRights(k *Key) (UpdateKey, bool) {
 func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	var told []string
 	labels, err := changedLabels(k.Labels, c)
-	if err != nil {
+	if err = cmp.Or(err, x.admitsUsers(c.SetLabels...)); err != nil {
 		return k, nil, err
 	}
 	if !slices.Equal(labels, k.Labels) {

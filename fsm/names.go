@@ -7,7 +7,7 @@ import (
 )
 
 // This file reads names as people write them. Commands are normalised with it before they are proposed, so the log holds one spelling.
-// ParseWho is the narrower rule that Apply enforces; it is frozen with feature level 1.
+// ParseWho is the narrower rule that Apply enforces.
 
 // trimName removes the blanks and the byte-order mark that come with a name copied from a file.
 func trimName(text string) string {
@@ -66,7 +66,7 @@ func HolderName(cluster string, role Role, text string) string {
 // Alike reports whether a restriction of w reaches other. Names from a provider or an external CA match in any case,
 // because that system chooses the spelling. Never use it to give a right.
 func (w Who) Alike(other Who) bool {
-	return w == other || w.Authority() != "" && strings.EqualFold(string(w), string(other))
+	return w == other || w.Authority() != "" && sameFolded(string(w), string(other))
 }
 
 // NamesAlike reports whether the label users has a name that a restriction of who reaches.
@@ -84,7 +84,7 @@ func (c *Cluster) reaches(restricted, who Who) bool {
 
 // sameForeign compares two names of one authority for a restriction, by the rule of the cluster's feature level.
 func (c *Cluster) sameForeign(a, b string) bool {
-	return a == b || c.matchesAlike() && strings.EqualFold(a, b)
+	return a == b || c.matchesAlike() && sameFolded(a, b)
 }
 
 // Spellings lists the spellings of a name, whatever its case, that belong to people who have logged in or who may decrypt under an
@@ -113,7 +113,7 @@ func (f Foreign) Respelled(w Who) Who {
 
 // DeniesAlike finds the denial of an identity in any case. Nodes enforce it at every feature level, Apply from level 2.
 func (a *ForeignAuthority) DeniesAlike(identity string) (Denial, bool) {
-	i := slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Identity != "" && strings.EqualFold(d.Identity, identity) })
+	i := slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Identity != "" && sameFolded(d.Identity, identity) })
 	if i < 0 {
 		return Denial{}, false
 	}
@@ -134,7 +134,7 @@ func (a Access) DeniesAlike(who Who, visit func(map[Scope][]*Grant)) {
 	if len(i.spellings) == 0 || who.Authority() == "" {
 		return
 	}
-	for _, other := range i.spellings[strings.ToLower(string(who))] {
+	for _, other := range i.spellings[folded(who)] {
 		if other == who {
 			continue
 		}
@@ -147,11 +147,14 @@ func (a Access) DeniesAlike(who Who, visit func(map[Scope][]*Grant)) {
 	}
 }
 
-// indexDenies fills the part of the index that DeniesAlike reads.
+// DeniesGroupOf reports whether a deny names one of a provider's groups. It reads the index, so Apply must not call it.
+func (a Access) DeniesGroupOf(provider string) bool { return a.index().groupDenied[provider] }
+
+// indexDenies fills the part of the index that DeniesAlike and DeniesGroupOf read.
 func (i *accessIndex) indexDenies(a Access) {
-	i.denies, i.spellings = map[Who]map[Scope][]*Grant{}, map[string][]Who{}
+	i.denies, i.spellings, i.groupDenied = map[Who]map[Scope][]*Grant{}, map[string][]Who{}, map[string]bool{}
 	note := func(who Who) {
-		if lower := strings.ToLower(string(who)); who.Authority() != "" && !slices.Contains(i.spellings[lower], who) {
+		if lower := folded(who); who.Authority() != "" && !slices.Contains(i.spellings[lower], who) {
 			i.spellings[lower] = append(i.spellings[lower], who)
 		}
 	}
@@ -161,6 +164,9 @@ func (i *accessIndex) indexDenies(a Access) {
 		}
 		i.denies[g.Who][g.Scope] = append(i.denies[g.Who][g.Scope], g)
 		note(g.Who)
+		if g.Who.IsGroup() {
+			i.groupDenied[g.Who.Authority()] = true
+		}
 	}
 	for _, group := range a.Groups() {
 		if i.denies[groupWho(group.Name)] != nil {

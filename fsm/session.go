@@ -19,6 +19,14 @@ const (
 	// MaxSessionGroups of one session: each decision looks through them.
 	MaxSessionGroups = 256
 
+	// MaxProviderKeys is the size of a fixed key set, in bytes: some twenty RSA keys.
+	MaxProviderKeys = 12 << 10
+	// MaxProviderSecret is the size of a client secret or a discovery token, in bytes.
+	MaxProviderSecret = 4 << 10
+
+	maxGroupsDetail = 40 << 10 // bytes of a session's groups in its event, which must fit maxEvent
+	sealingRoom     = 256      // what encryption adds to a secret
+
 	maxSessions    = 20_000 // they stand among the certificates, and must leave room for those
 	maxOwnSessions = 512    // of one identity: the pods of a large service, each with an old one and a new one
 )
@@ -39,6 +47,38 @@ type Provider struct {
 	// A token with one of these values has shown a second factor.
 	FactorAMR []string `cbor:"8,keyasint,omitempty"`
 	FactorACR []string `cbor:"9,keyasint,omitempty"`
+
+	// Parties are the clients beside Audience that the claim azp may name.
+	Parties []string `cbor:"10,keyasint,omitempty" level:"2"`
+	// TrustEmail accepts an address from a token that does not say whether it was verified.
+	TrustEmail bool `cbor:"11,keyasint,omitempty" level:"2"`
+	// RedirectURI is the loopback address to which a browser returns after conclave login.
+	RedirectURI string `cbor:"12,keyasint,omitempty" level:"2"`
+
+	// The signing keys come from discovery, unless one of these is set.
+	JWKSURL string `cbor:"13,keyasint,omitempty" level:"2"`
+	JWKS    []byte `cbor:"14,keyasint,omitempty" level:"2"` // a JSON Web Key Set (RFC 7517), which only the nodes parse
+
+	// These are encrypted under FactorKey, so that no log, disk or backup has them in clear.
+	ClientSecret   []byte `cbor:"15,keyasint,omitempty" level:"2"`
+	DiscoveryToken []byte `cbor:"16,keyasint,omitempty" level:"2"` // a bearer token for discovery and for the keys
+}
+
+// detail tells the log of the settings of feature level 2 that decide whose tokens count.
+func (p *Provider) detail() (text string) {
+	if len(p.Parties) > 0 {
+		text += " parties=" + quotedList(p.Parties)
+	}
+	if p.TrustEmail {
+		text += " trust_email=true"
+	}
+	if p.JWKSURL != "" {
+		text += " jwks_url=" + Quoted(p.JWKSURL)
+	}
+	if len(p.JWKS) > 0 {
+		text += fmt.Sprintf(" jwks=sha256:%x", sha256.Sum256(p.JWKS))
+	}
+	return text
 }
 
 func (p *Provider) check(life time.Duration) error {
@@ -46,11 +86,12 @@ func (p *Provider) check(life time.Duration) error {
 	for _, claim := range p.Require {
 		texts = append(texts, claim.Name, claim.Value)
 	}
+	texts = append(texts, p.Parties...)
 	if len(texts) > 64 || slices.Contains(texts, "") {
 		return invalid("a provider needs an issuer, an audience, and claims for subject and identity; " +
 			"it may have at most 64 values in total, none of them empty")
 	}
-	for _, text := range texts {
+	for _, text := range append(texts, p.RedirectURI, p.JWKSURL) {
 		if err := validText("a setting of the provider", text, maxTemplate); err != nil {
 			return err
 		}
@@ -59,7 +100,15 @@ func (p *Provider) check(life time.Duration) error {
 		return invalid("a session must last one minute to %s, not %s, because the cluster does not see when the provider disables a user",
 			MaxSessionLife, life)
 	}
-	return nil
+	if len(p.JWKS) > 0 && (p.JWKSURL != "" || len(p.DiscoveryToken) > 0) {
+		return invalid("a provider with a fixed key set fetches no keys, so it cannot have an address or a token for that")
+	}
+	return cmp.Or(
+		validSize("the key set", p.JWKS, 0, MaxProviderKeys),
+		validSize("the list of authorized parties", []byte(quotedList(p.Parties)), 0, MaxValue),
+		validSize("the encrypted client secret", p.ClientSecret, 0, MaxProviderSecret+sealingRoom),
+		validSize("the encrypted discovery token", p.DiscoveryToken, 0, MaxProviderSecret+sealingRoom),
+	)
 }
 
 // Session is what an API token has that came of a login.
@@ -69,6 +118,15 @@ type Session struct {
 	FactorUntil Time        `cbor:"3,keyasint,omitempty"`
 	Signer      Fingerprint `cbor:"4,keyasint,omitzero"`  // the provider's key that signed for the login
 	ShutOut     bool        `cbor:"5,keyasint,omitempty"` // its holder was denied, or its provider changed or removed: see makeRoom
+
+	// GroupsUnknown: the token lacked the groups claim. The session has no groups, and is refused while a deny names one of the provider's.
+	GroupsUnknown bool `cbor:"6,keyasint,omitempty" level:"2"`
+}
+
+// UnknownGroups says why a session with GroupsUnknown is refused. Whoever logs in can often leave the claim out, by omitting a scope.
+func (a *ForeignAuthority) UnknownGroups() string {
+	return fmt.Sprintf("the provider's token did not list your groups in the claim %s, and a deny names a group of %s: "+
+		"ask an administrator to put you in any group at the provider, or to remove that deny; then log in again", a.Provider.GroupsClaim, a.Name)
 }
 
 // Session is zero unless the credential is one.
@@ -92,6 +150,9 @@ type OpenSession struct {
 	Name     string      `cbor:"3,keyasint,omitempty"`
 	Key      Fingerprint `cbor:"4,keyasint,omitzero"` // hash of the secret, as of an API token
 	Session  Session     `cbor:"5,keyasint,omitzero"`
+
+	// Omitted counts the token's groups that no grant could name, for the log.
+	Omitted uint32 `cbor:"6,keyasint,omitempty" level:"2"`
 }
 
 func (OpenSession) by(s *State, from NodeID) bool { return s.enrolled(from) }
@@ -113,11 +174,15 @@ func (c OpenSession) apply(x *execution) error {
 	if a == nil || a.Provider == nil || a.Since != c.Session.Vouched {
 		return refuse(CodeConflict, "provider %s was changed or removed in the meantime: log in again", clip(c.Provider))
 	}
-	if err := cmp.Or(a.Stands(), c.check()); err != nil {
+	if err := cmp.Or(a.Stands(), c.check(x.state)); err != nil {
 		return err
 	}
 	if x.state.Compromises().Stolen(c.Session.Signer) {
 		return refuse(CodeDenied, "provider %s signs with a key that is recorded as compromised: it needs a new key", a.Name)
+	}
+	deniesGroup := func(g *Grant) bool { return g.Deny && g.Who.IsGroup() && g.Who.Authority() == a.Name }
+	if c.Session.GroupsUnknown && len(x.state.Access().naming(deniesGroup)) > 0 {
+		return refuse(CodeDenied, "%s", a.UnknownGroups())
 	}
 	who, known := c.person(x.state)
 	d, denied := x.state.Foreign().denies(a, strings.TrimPrefix(who.ID.Name(), a.Name+"/"))
@@ -151,10 +216,12 @@ func (c OpenSession) apply(x *execution) error {
 		Token: &Token{Terms: warrant.Terms{TTL: a.MaxLife}, Expires: end, Session: c.Session},
 	}
 	x.state.certificates.Set(session.Serial, &session)
-	x.emit(Event{
-		Subject: session.subject(), SubjectID: session.Serial, To: "valid",
-		Detail: fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s", session.Name, c.Subject, joined(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end),
-	})
+	detail := fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s",
+		Quoted(session.Name), c.Subject, quotedList(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end)
+	if c.Omitted > 0 {
+		detail += fmt.Sprintf(" omitted_groups=%d", c.Omitted)
+	}
+	x.emit(Event{Subject: session.subject(), SubjectID: session.Serial, To: "valid", Detail: detail})
 	return nil
 }
 
@@ -195,7 +262,7 @@ func (c OpenSession) actor(s *State) Actor {
 // spelled is a name as logins have it: a mail address has no capitals.
 func (a *ForeignAuthority) spelled(name string) string {
 	if a.Provider.IdentityClaim == "email" {
-		return strings.ToLower(name)
+		return LowerAddress(name)
 	}
 	return name
 }
@@ -233,13 +300,19 @@ func (f Foreign) meant(a *ForeignAuthority, name string, same func(a, b string) 
 	return all
 }
 
-func (c OpenSession) check() error {
-	switch {
-	case !IsForeignName(c.Name) || strings.Contains(c.Name, "~") || len(c.Name) > maxShort-8:
-		return invalid("the provider calls you %q, which is not a valid name: names have at most %d letters, digits and ._-@:+/|",
-			clip(c.Name), maxShort-8)
-	case len(c.Session.Groups) > MaxSessionGroups || slices.ContainsFunc(c.Session.Groups, func(g string) bool { return !IsForeignName(g) }):
-		return invalid("a session may have at most %d groups, each with a name that is valid in a grant", MaxSessionGroups)
+func (c OpenSession) check(s *State) error {
+	if err := s.Foreign().validLoginName(c.Name); err != nil {
+		return invalid("the provider calls you %q, which is not a valid name: %s", clip(c.Name), err)
+	}
+	for _, group := range c.Session.Groups {
+		if err := s.Foreign().ValidGroupName(group); err != nil {
+			return invalid("the group %q does not have a valid name: %s", clip(group), err)
+		}
+	}
+	switch groups := c.Session.Groups; {
+	case len(groups) > MaxSessionGroups || len(quotedList(groups)) > maxGroupsDetail:
+		return invalid("the provider lists %d groups, and a session may have at most %d, of %d bytes in total: "+
+			"configure it to send only the groups for this application", len(groups), MaxSessionGroups, maxGroupsDetail)
 	case c.Key == Fingerprint{} || c.Subject == "":
 		return invalid("a session needs a subject and the hash of a secret")
 	}

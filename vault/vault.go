@@ -183,8 +183,8 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups.taken = cfg.BackedUp
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
-	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control)
 	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
+	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control, providerSecrets{v.Factors})
 	v.SecurityKeys = webauthn.Party{Plane: v.Control, Secret: v.Members.Secret}
 	v.Issuers = issuer.New(v.Control, g)
 	v.Classes = &Classes{plane: v.Control}

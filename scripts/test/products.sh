@@ -40,6 +40,8 @@ hvac='python3-hvac:/usr/lib/python3/dist-packages/hvac'
 ceph_libraries='python3-rados:/usr/lib/python3/dist-packages/rados.*.so librgw2:/usr/lib/*/librgw.so.2 libaio1:/usr/lib/*/libaio.so.1'
 ceph_libraries+=' libfuse2:/usr/lib/*/libfuse.so.2 libleveldb1d:/usr/lib/*/libleveldb.so.1d libpmem1:/usr/lib/*/libpmem.so.1'
 ceph_libraries+=' libboost-filesystem1.74.0:/usr/lib/*/libboost_filesystem.so.1.74.0'
+glewlwyd_libraries='libconfig9:/usr/lib/*/libconfig.so.9 libhoel1.4:/usr/lib/*/libhoel.so.1.4 libiddawc1.1:/usr/lib/*/libiddawc.so.1.1'
+glewlwyd_libraries+=' libcbor0.8:/usr/lib/*/libcbor.so.0.8 liboath0:/usr/lib/*/liboath.so.0 libldap-2.5-0:/usr/lib/*/libldap-2.5.so.0'
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
@@ -66,6 +68,9 @@ product browser "the driver of Chromium finds the faults that are planted in pag
 product console "the console works in Chromium" \
   package=interop/console pages="console" install="$chromium jq" \
   covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
+product glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" \
+  package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
+  covers="vault/oidc/ cmd/internal/login/ cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
 product nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
   install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/ops/renew"

@@ -17,7 +17,7 @@ func (s clusterServer) TrustAuthority(ctx context.Context, r *vaultpb.TrustAutho
 		a := r.GetAuthority()
 		trust := s.vault.Members.Trust
 		if a.GetProvider() != nil {
-			trust = s.vault.Logins.Trust
+			trust = s.trustProvider(a.GetProvider())
 		}
 		index, err := trust(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.TrustAuthority{Reason: r.GetReason(), Returning: r.GetReturning(), Authority: fsm.ForeignAuthority{
 			Name: a.GetName(), Certificates: a.GetCertificates(), Match: a.GetMatch(), Identity: a.GetIdentity(), Groups: a.GetGroups(), MaxLife: duration(a.GetMaxLife()),

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/oidc"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -19,7 +20,16 @@ func (s loginsServer) GetProvider(ctx context.Context, r *vaultpb.GetProviderReq
 		return nil, err
 	}
 	p := a.Provider
-	return &vaultpb.GetProviderReply{Name: a.Name, Issuer: p.Issuer, ClientId: p.Audience, Scopes: p.Scopes, FactorAcr: p.FactorACR, Certificates: a.Certificates, Index: now.Applied()}, nil
+	return &vaultpb.GetProviderReply{
+		Name: a.Name, Issuer: p.Issuer, ClientId: p.Audience, Scopes: p.Scopes, FactorAcr: p.FactorACR, Certificates: a.Certificates,
+		Relay: len(p.ClientSecret) > 0, RedirectUri: p.RedirectURI, Index: now.Applied(),
+	}, nil
+}
+
+// RelayLogin implements vaultpb.LoginsServer.
+func (s loginsServer) RelayLogin(ctx context.Context, r *vaultpb.RelayLoginRequest) (*vaultpb.RelayLoginReply, error) {
+	answer, err := s.vault.Logins.Relay(ctx, r.GetProvider(), r.GetForm())
+	return &vaultpb.RelayLoginReply{Answer: answer.JSON, Refused: answer.Refused}, err
 }
 
 // Login implements vaultpb.LoginsServer.
@@ -33,8 +43,8 @@ func (s loginsServer) Login(ctx context.Context, r *vaultpb.LoginRequest) (*vaul
 	default:
 		return nil, fmt.Errorf("%w: a SHA-256 hash has 32 bytes, not %d", control.ErrInvalid, len(given))
 	}
-	session, index, err := s.vault.Logins.Login(ctx, r.GetProvider(), r.GetJwt(), hash)
-	reply := &vaultpb.LoginReply{Session: tokenToPB(session), Index: index}
+	session, err := s.vault.Logins.Login(ctx, r.GetProvider(), r.GetJwt(), hash)
+	reply := &vaultpb.LoginReply{Session: tokenToPB(session.Certificate), Index: session.Index, Warnings: session.Warnings}
 	if secret != "" {
 		reply.Token = warrant.FormatToken(session.Serial, secret, false)
 	}
@@ -107,6 +117,19 @@ func (s loginsServer) ResetFactor(ctx context.Context, r *vaultpb.ResetFactorReq
 	return s.order(ctx, r, fsm.ResetFactor{Who: who, Reason: r.GetReason()})
 }
 
+// trustProvider hands a provider's secrets over apart from the command, which holds them only encrypted.
+func (s clusterServer) trustProvider(
+	p *vaultpb.Provider,
+) func(context.Context, policy.Principal, fsm.RequestID, fsm.TrustAuthority) (uint64, error) {
+	return func(ctx context.Context, c policy.Principal, id fsm.RequestID, order fsm.TrustAuthority) (uint64, error) {
+		if p.GetHasClientSecret() && p.GetClientSecret() == "" || p.GetHasDiscoveryToken() && p.GetDiscoveryToken() == "" {
+			return 0, fmt.Errorf("%w: replacing a provider keeps no secret: send it again, or clear its has_ field", control.ErrInvalid)
+		}
+		given := oidc.Credentials{ClientSecret: []byte(p.GetClientSecret()), DiscoveryToken: []byte(p.GetDiscoveryToken())}
+		return s.vault.Logins.Trust(ctx, c, id, order, given)
+	}
+}
+
 func providerFromPB(p *vaultpb.Provider) *fsm.Provider {
 	if p == nil {
 		return nil
@@ -114,6 +137,8 @@ func providerFromPB(p *vaultpb.Provider) *fsm.Provider {
 	return &fsm.Provider{
 		Issuer: p.GetIssuer(), Audience: p.GetAudience(), Scopes: p.GetScopes(), SubjectClaim: p.GetSubjectClaim(), IdentityClaim: p.GetIdentityClaim(), GroupsClaim: p.GetGroupsClaim(),
 		Require: each(p.GetRequire(), labelFromPB), FactorAMR: p.GetFactorAmr(), FactorACR: p.GetFactorAcr(),
+		Parties: p.GetAuthorizedParties(), TrustEmail: p.GetTrustEmail(), RedirectURI: p.GetRedirectUri(),
+		JWKSURL: p.GetJwksUrl(), JWKS: append([]byte(nil), p.GetJwks()...),
 	}
 }
 
@@ -124,5 +149,7 @@ func providerToPB(p *fsm.Provider) *vaultpb.Provider {
 	return &vaultpb.Provider{
 		Issuer: p.Issuer, Audience: p.Audience, Scopes: p.Scopes, SubjectClaim: p.SubjectClaim, IdentityClaim: p.IdentityClaim, GroupsClaim: p.GroupsClaim,
 		Require: each(p.Require, labelToPB), FactorAmr: p.FactorAMR, FactorAcr: p.FactorACR,
+		AuthorizedParties: p.Parties, TrustEmail: p.TrustEmail, RedirectUri: p.RedirectURI, JwksUrl: p.JWKSURL, Jwks: string(p.JWKS),
+		HasClientSecret: len(p.ClientSecret) > 0, HasDiscoveryToken: len(p.DiscoveryToken) > 0,
 	}
 }

@@ -95,6 +95,7 @@ var methods = map[string]pipeline.Method{
 
 	vaultpb.Logins_GetProvider_FullMethodName:    {Cost: pipeline.Lookup, Anonymous: true},
 	vaultpb.Logins_Login_FullMethodName:          {Cost: pipeline.Heavy, Anonymous: true},
+	vaultpb.Logins_RelayLogin_FullMethodName:     {Cost: pipeline.Heavy, Anonymous: true},
 	vaultpb.Logins_ExchangeToken_FullMethodName:  {Cost: pipeline.Heavy, Anonymous: true},
 	vaultpb.Logins_GetSelf_FullMethodName:        {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Logins_EnrolFactor_FullMethodName:    {Cost: pipeline.Heavy},

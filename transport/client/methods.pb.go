@@ -412,6 +412,12 @@ func (c *Client) Login(ctx context.Context, in *vaultpb.LoginRequest, opts ...gr
 	return invoke[vaultpb.LoginReply](ctx, c, vaultpb.Logins_Login_FullMethodName, in, opts)
 }
 
+// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+// cluster, and passes on no token but the ID token. It needs no credential.
+func (c *Client) RelayLogin(ctx context.Context, in *vaultpb.RelayLoginRequest, opts ...grpc.CallOption) (*vaultpb.RelayLoginReply, error) {
+	return invoke[vaultpb.RelayLoginReply](ctx, c, vaultpb.Logins_RelayLogin_FullMethodName, in, opts)
+}
+
 // ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 // with its parent. The token in the request is the only credential that counts.
 func (c *Client) ExchangeToken(ctx context.Context, in *vaultpb.ExchangeTokenRequest, opts ...grpc.CallOption) (*vaultpb.LoginReply, error) {

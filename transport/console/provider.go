@@ -70,7 +70,12 @@ func (v *visit) provider(name string) (context.Context, *vaultpb.GetProviderRepl
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	client.Timeout = patience
+	if client.Timeout = patience; p.GetRelay() {
+		client = oidc.ThroughCluster(client, func(ctx context.Context, form string) (oidc.Answer, error) {
+			reply, err := v.RelayLogin(ctx, &vaultpb.RelayLoginRequest{Provider: p.GetName(), Form: form})
+			return oidc.Answer{JSON: reply.GetAnswer(), Refused: reply.GetRefused()}, err
+		})
+	}
 	ctx := gooidc.ClientContext(v.ctx(), client)
 	found, known := v.providers.found.Get(p.GetIssuer())
 	if !known || time.Since(found.at) > rediscover {
@@ -88,7 +93,7 @@ func (v *visit) provider(name string) (context.Context, *vaultpb.GetProviderRepl
 		ClientID: p.GetClientId(), Endpoint: found.Endpoint, Scopes: append([]string{gooidc.ScopeOpenID}, p.GetScopes()...),
 		RedirectURL: "https://" + v.r.Host + to("login/callback"), // the provider has the list of those that are right
 	}
-	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // the client has no secret
+	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a secret is added by RelayLogin
 	return ctx, p, config, nil
 }
 
@@ -142,8 +147,11 @@ func (v *visit) finish(f flow) (token string, _ error) {
 		why := "it does not answer"
 		if e := (*oauth2.RetrieveError)(nil); errors.As(err, &e) {
 			why = fmt.Sprintf("%.80s", cmp.Or(e.ErrorCode, e.Response.Status))
+		} else if kind.Of(err) == kind.Sealed {
+			why = "this node is sealed, and cannot decrypt the client secret"
 		}
-		return "", kind.New(kind.Unauthenticated, "the provider gave no token for its code ("+why+"): log in again; Conclave must be a public client there", nil)
+		return "", kind.New(kind.Unauthenticated, "the provider gave no token for its code ("+why+"): log in again; "+
+			"if the client has a secret, an administrator must give it to conclave provider add", nil)
 	}
 	jwt, _ := answer.Extra("id_token").(string)
 	reply, err := v.Login(v.ctx(), &vaultpb.LoginRequest{Provider: f.Provider, Jwt: jwt, SecretSha256: f.Hash})

@@ -57,6 +57,7 @@ var sentinels = []struct {
 	{control.ErrCeremony, kind.Ceremony},
 	{control.ErrDisk, kind.Limit},
 	{oidc.ErrProvider, kind.Unavailable}, // another node may reach it
+	{oidc.ErrRelay, kind.Unavailable},
 	{guard.ErrNoLease, kind.Unavailable},
 	{guard.ErrNotForwarded, kind.Unavailable},
 	{guard.ErrFenced, kind.Unavailable},

@@ -97,6 +97,9 @@ func (r logins) login(ctx context.Context) (any, error) {
 			break
 		}
 	}
+	for _, warning := range reply.GetWarnings() {
+		r.warn("%s", warning)
+	}
 	session := reply.GetSession()
 	r.auth = authOf(reply.GetToken(), &vaultpb.GetSelfReply{Who: session.GetName(), ExpiresAt: session.GetExpiresAt(), Token: session})
 	return nil, err

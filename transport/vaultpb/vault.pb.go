@@ -12796,10 +12796,20 @@ type Provider struct {
 	GroupsClaim   string                 `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
 	Require       []*Label               `protobuf:"bytes,7,rep,name=require,proto3" json:"require,omitempty"` // claims that must have these values
 	// A token with one of these values, or one of factor_acr, proves a second factor at its auth_time; both empty: mfa.
-	FactorAmr     []string `protobuf:"bytes,8,rep,name=factor_amr,json=factorAmr,proto3" json:"factor_amr,omitempty"`
-	FactorAcr     []string `protobuf:"bytes,9,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FactorAmr []string `protobuf:"bytes,8,rep,name=factor_amr,json=factorAmr,proto3" json:"factor_amr,omitempty"`
+	FactorAcr []string `protobuf:"bytes,9,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"`
+	// Clients other than the audience that the azp claim may name. If empty, azp is checked only in tokens with several audiences.
+	AuthorizedParties []string `protobuf:"bytes,10,rep,name=authorized_parties,json=authorizedParties,proto3" json:"authorized_parties,omitempty"`
+	TrustEmail        bool     `protobuf:"varint,11,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`                        // accept an email address as the identity although the token has no email_verified claim
+	RedirectUri       string   `protobuf:"bytes,12,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`                      // loopback address for browser logins of the command line; empty: http://127.0.0.1/callback, on any port
+	JwksUrl           string   `protobuf:"bytes,13,opt,name=jwks_url,json=jwksUrl,proto3" json:"jwks_url,omitempty"`                                  // https URL of the signing keys; empty: discovery names it
+	Jwks              string   `protobuf:"bytes,14,opt,name=jwks,proto3" json:"jwks,omitempty"`                                                       // a fixed JSON Web Key Set; the nodes then fetch no keys
+	ClientSecret      string   `protobuf:"bytes,15,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`                   // stored encrypted, and never returned
+	DiscoveryToken    string   `protobuf:"bytes,16,opt,name=discovery_token,json=discoveryToken,proto3" json:"discovery_token,omitempty"`             // bearer token for discovery and the keys; stored encrypted, and never returned
+	HasClientSecret   bool     `protobuf:"varint,17,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`       // set by the cluster
+	HasDiscoveryToken bool     `protobuf:"varint,18,opt,name=has_discovery_token,json=hasDiscoveryToken,proto3" json:"has_discovery_token,omitempty"` // set by the cluster
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Provider) Reset() {
@@ -12895,6 +12905,69 @@ func (x *Provider) GetFactorAcr() []string {
 	return nil
 }
 
+func (x *Provider) GetAuthorizedParties() []string {
+	if x != nil {
+		return x.AuthorizedParties
+	}
+	return nil
+}
+
+func (x *Provider) GetTrustEmail() bool {
+	if x != nil {
+		return x.TrustEmail
+	}
+	return false
+}
+
+func (x *Provider) GetRedirectUri() string {
+	if x != nil {
+		return x.RedirectUri
+	}
+	return ""
+}
+
+func (x *Provider) GetJwksUrl() string {
+	if x != nil {
+		return x.JwksUrl
+	}
+	return ""
+}
+
+func (x *Provider) GetJwks() string {
+	if x != nil {
+		return x.Jwks
+	}
+	return ""
+}
+
+func (x *Provider) GetClientSecret() string {
+	if x != nil {
+		return x.ClientSecret
+	}
+	return ""
+}
+
+func (x *Provider) GetDiscoveryToken() string {
+	if x != nil {
+		return x.DiscoveryToken
+	}
+	return ""
+}
+
+func (x *Provider) GetHasClientSecret() bool {
+	if x != nil {
+		return x.HasClientSecret
+	}
+	return false
+}
+
+func (x *Provider) GetHasDiscoveryToken() bool {
+	if x != nil {
+		return x.HasDiscoveryToken
+	}
+	return false
+}
+
 type GetProviderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the only one
@@ -12948,6 +13021,8 @@ type GetProviderReply struct {
 	FactorAcr     []string               `protobuf:"bytes,5,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"` // values to request when a second factor is needed
 	Certificates  [][]byte               `protobuf:"bytes,6,rep,name=certificates,proto3" json:"certificates,omitempty"`            // DER certificates that verify the provider's server; empty: the system's trust store
 	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
+	Relay         bool                   `protobuf:"varint,8,opt,name=relay,proto3" json:"relay,omitempty"`                               // the client has a secret: call RelayLogin instead of the provider's token and device endpoints
+	RedirectUri   string                 `protobuf:"bytes,9,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"` // as in Provider
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13031,6 +13106,126 @@ func (x *GetProviderReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *GetProviderReply) GetRelay() bool {
+	if x != nil {
+		return x.Relay
+	}
+	return false
+}
+
+func (x *GetProviderReply) GetRedirectUri() string {
+	if x != nil {
+		return x.RedirectUri
+	}
+	return ""
+}
+
+type RelayLoginRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"` // empty: the only one
+	// The request's parameters, as application/x-www-form-urlencoded. With a grant_type, it goes to the token endpoint, and must redeem
+	// an authorization code with PKCE or a device code. Without one, it is a device authorization request (RFC 8628).
+	Form          string `protobuf:"bytes,2,opt,name=form,proto3" json:"form,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayLoginRequest) Reset() {
+	*x = RelayLoginRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayLoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayLoginRequest) ProtoMessage() {}
+
+func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
+func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+}
+
+func (x *RelayLoginRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RelayLoginRequest) GetForm() string {
+	if x != nil {
+		return x.Form
+	}
+	return ""
+}
+
+type RelayLoginReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answer        string                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`    // the provider's JSON object, without access and refresh tokens
+	Refused       bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // the answer is an error response (RFC 6749, section 5.2)
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayLoginReply) Reset() {
+	*x = RelayLoginReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayLoginReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayLoginReply) ProtoMessage() {}
+
+func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
+func (*RelayLoginReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+}
+
+func (x *RelayLoginReply) GetAnswer() string {
+	if x != nil {
+		return x.Answer
+	}
+	return ""
+}
+
+func (x *RelayLoginReply) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
 type GetSelfRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -13039,7 +13234,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13051,7 +13246,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13064,7 +13259,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 type GetSelfReply struct {
@@ -13086,7 +13281,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13098,7 +13293,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13111,7 +13306,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -13197,7 +13392,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13209,7 +13404,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13222,7 +13417,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -13264,7 +13459,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13276,7 +13471,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13289,7 +13484,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -13324,7 +13519,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13336,7 +13531,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13349,7 +13544,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -13383,7 +13578,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13395,7 +13590,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13408,7 +13603,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -13430,13 +13625,14 @@ type LoginReply struct {
 	Session       *Token                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // set only if the node generated the secret
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // groups that the session omits, or why the identity lacks the permissions that the caller may expect
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13448,7 +13644,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13461,7 +13657,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -13485,6 +13681,13 @@ func (x *LoginReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *LoginReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type EnrolFactorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -13493,7 +13696,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13505,7 +13708,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13518,7 +13721,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 type EnrolFactorReply struct {
@@ -13531,7 +13734,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13543,7 +13746,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13556,7 +13759,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -13583,7 +13786,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13595,7 +13798,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13608,7 +13811,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -13635,7 +13838,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13647,7 +13850,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13660,7 +13863,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -13688,7 +13891,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13700,7 +13903,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13713,7 +13916,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -13751,7 +13954,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13763,7 +13966,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13776,7 +13979,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -13834,7 +14037,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13846,7 +14049,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13859,7 +14062,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -13902,7 +14105,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13914,7 +14117,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13927,7 +14130,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -13966,7 +14169,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13978,7 +14181,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13991,7 +14194,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -14055,7 +14258,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14067,7 +14270,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14080,7 +14283,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -14132,7 +14335,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14144,7 +14347,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14157,7 +14360,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -14262,7 +14465,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14274,7 +14477,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14287,7 +14490,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -14324,7 +14527,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14336,7 +14539,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14349,7 +14552,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -14398,7 +14601,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14410,7 +14613,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14423,7 +14626,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -14466,7 +14669,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14478,7 +14681,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14491,7 +14694,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -14580,7 +14783,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14592,7 +14795,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14605,7 +14808,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -14654,7 +14857,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14666,7 +14869,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14679,7 +14882,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -14738,7 +14941,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14750,7 +14953,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14763,7 +14966,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *Use) GetNode() string {
@@ -14953,7 +15156,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14965,7 +15168,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14978,7 +15181,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 type TreeHeadsReply struct {
@@ -14991,7 +15194,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15003,7 +15206,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15016,7 +15219,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -15047,7 +15250,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15059,7 +15262,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15072,7 +15275,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -15126,7 +15329,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15138,7 +15341,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15151,7 +15354,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -15178,7 +15381,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15190,7 +15393,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15203,7 +15406,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -15274,7 +15477,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15286,7 +15489,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15299,7 +15502,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -15345,7 +15548,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15357,7 +15560,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15370,7 +15573,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -15419,7 +15622,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15431,7 +15634,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15444,7 +15647,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -15479,7 +15682,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15491,7 +15694,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15504,7 +15707,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -15539,7 +15742,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15551,7 +15754,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15564,7 +15767,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -15606,7 +15809,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15618,7 +15821,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15631,7 +15834,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Issuer) GetName() string {
@@ -15723,7 +15926,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15735,7 +15938,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15748,7 +15951,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -15843,7 +16046,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15855,7 +16058,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15868,7 +16071,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *Template) GetName() string {
@@ -15953,7 +16156,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15965,7 +16168,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15978,7 +16181,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *Issued) GetSerial() string {
@@ -16060,7 +16263,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16072,7 +16275,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16085,7 +16288,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -16105,7 +16308,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16117,7 +16320,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16130,7 +16333,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -16157,7 +16360,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16169,7 +16372,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16182,7 +16385,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -16210,7 +16413,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16222,7 +16425,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16235,7 +16438,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -16271,7 +16474,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16283,7 +16486,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16296,7 +16499,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -16338,7 +16541,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16350,7 +16553,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16363,7 +16566,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -16398,7 +16601,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16410,7 +16613,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16423,7 +16626,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -16457,7 +16660,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16469,7 +16672,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16482,7 +16685,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -16509,7 +16712,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16521,7 +16724,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16534,7 +16737,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -16571,7 +16774,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16583,7 +16786,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16596,7 +16799,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -16699,7 +16902,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16711,7 +16914,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16724,7 +16927,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -16797,7 +17000,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16809,7 +17012,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16822,7 +17025,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -16880,7 +17083,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16892,7 +17095,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16905,7 +17108,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -16958,7 +17161,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16970,7 +17173,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16983,7 +17186,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -17048,7 +17251,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17060,7 +17263,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17073,7 +17276,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -17121,7 +17324,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17133,7 +17336,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17146,7 +17349,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -17177,7 +17380,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17189,7 +17392,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17202,7 +17405,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -17258,7 +17461,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17270,7 +17473,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17283,7 +17486,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -17321,7 +17524,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17333,7 +17536,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17346,7 +17549,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -17404,7 +17607,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17416,7 +17619,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17429,7 +17632,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -17464,7 +17667,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17476,7 +17679,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17489,7 +17692,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -17528,7 +17731,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17540,7 +17743,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17553,7 +17756,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *Custodian) GetName() string {
@@ -17609,7 +17812,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17621,7 +17824,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17634,7 +17837,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *RosterNode) GetId() string {
@@ -17668,7 +17871,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17680,7 +17883,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17693,7 +17896,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -17729,7 +17932,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17741,7 +17944,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17754,7 +17957,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -17849,7 +18052,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17861,7 +18064,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17874,7 +18077,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -17939,7 +18142,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17951,7 +18154,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17964,7 +18167,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -18014,7 +18217,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18026,7 +18229,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18039,7 +18242,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -18080,7 +18283,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18092,7 +18295,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18105,7 +18308,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -18141,7 +18344,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18153,7 +18356,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18166,7 +18369,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -18235,7 +18438,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18247,7 +18450,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18260,7 +18463,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -18287,7 +18490,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18299,7 +18502,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18312,7 +18515,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -18341,7 +18544,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18353,7 +18556,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18366,7 +18569,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -18409,7 +18612,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18421,7 +18624,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18434,7 +18637,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -18471,7 +18674,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18483,7 +18686,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18496,7 +18699,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -18548,7 +18751,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18560,7 +18763,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18573,7 +18776,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -18630,7 +18833,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18642,7 +18845,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18655,7 +18858,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -18698,7 +18901,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18710,7 +18913,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18723,7 +18926,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -18766,7 +18969,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18778,7 +18981,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18791,7 +18994,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -18832,7 +19035,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18844,7 +19047,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18857,7 +19060,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -18886,7 +19089,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18898,7 +19101,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18911,7 +19114,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -18953,7 +19156,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18965,7 +19168,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18978,7 +19181,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -19016,7 +19219,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19028,7 +19231,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19041,7 +19244,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -19097,7 +19300,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19109,7 +19312,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19122,7 +19325,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -19158,7 +19361,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19170,7 +19373,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19183,7 +19386,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -19226,7 +19429,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19238,7 +19441,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19251,7 +19454,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -19295,7 +19498,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19307,7 +19510,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19320,7 +19523,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -19370,7 +19573,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19382,7 +19585,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19395,7 +19598,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -19439,7 +19642,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19451,7 +19654,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19464,7 +19667,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -19512,7 +19715,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19524,7 +19727,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19537,7 +19740,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -19563,7 +19766,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19575,7 +19778,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19588,7 +19791,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -19608,7 +19811,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19620,7 +19823,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19633,7 +19836,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -19660,7 +19863,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19672,7 +19875,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19685,7 +19888,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -19729,7 +19932,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19741,7 +19944,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19754,7 +19957,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *Ceremony) GetId() string {
@@ -19903,7 +20106,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19915,7 +20118,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19928,7 +20131,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -19978,7 +20181,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19990,7 +20193,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20003,7 +20206,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -20048,7 +20251,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20060,7 +20263,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20073,7 +20276,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -20128,7 +20331,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20140,7 +20343,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20153,7 +20356,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -20183,7 +20386,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20195,7 +20398,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20208,7 +20411,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -20254,7 +20457,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20266,7 +20469,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20279,7 +20482,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 type GetRostersReply struct {
@@ -20296,7 +20499,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20308,7 +20511,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20321,7 +20524,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -20368,7 +20571,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20380,7 +20583,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20393,7 +20596,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -20413,7 +20616,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20425,7 +20628,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20438,7 +20641,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -20470,7 +20673,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20482,7 +20685,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20495,7 +20698,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *NodeView) GetNode() string {
@@ -20550,7 +20753,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20562,7 +20765,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20575,7 +20778,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -20606,7 +20809,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20618,7 +20821,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20631,7 +20834,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -21873,7 +22076,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\tR\x04keys\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb7\x02\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x83\x05\n" +
 	"\bProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x16\n" +
@@ -21885,9 +22088,20 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"factor_amr\x18\b \x03(\tR\tfactorAmr\x12\x1d\n" +
 	"\n" +
-	"factor_acr\x18\t \x03(\tR\tfactorAcr\"(\n" +
+	"factor_acr\x18\t \x03(\tR\tfactorAcr\x12-\n" +
+	"\x12authorized_parties\x18\n" +
+	" \x03(\tR\x11authorizedParties\x12\x1f\n" +
+	"\vtrust_email\x18\v \x01(\bR\n" +
+	"trustEmail\x12!\n" +
+	"\fredirect_uri\x18\f \x01(\tR\vredirectUri\x12\x19\n" +
+	"\bjwks_url\x18\r \x01(\tR\ajwksUrl\x12\x12\n" +
+	"\x04jwks\x18\x0e \x01(\tR\x04jwks\x12#\n" +
+	"\rclient_secret\x18\x0f \x01(\tR\fclientSecret\x12'\n" +
+	"\x0fdiscovery_token\x18\x10 \x01(\tR\x0ediscoveryToken\x12*\n" +
+	"\x11has_client_secret\x18\x11 \x01(\bR\x0fhasClientSecret\x12.\n" +
+	"\x13has_discovery_token\x18\x12 \x01(\bR\x11hasDiscoveryToken\"(\n" +
 	"\x12GetProviderRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xcc\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x85\x02\n" +
 	"\x10GetProviderReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x1b\n" +
@@ -21896,7 +22110,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"factor_acr\x18\x05 \x03(\tR\tfactorAcr\x12\"\n" +
 	"\fcertificates\x18\x06 \x03(\fR\fcertificates\x12\x14\n" +
-	"\x05index\x18\a \x01(\x04R\x05index\"\x10\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\x12\x14\n" +
+	"\x05relay\x18\b \x01(\bR\x05relay\x12!\n" +
+	"\fredirect_uri\x18\t \x01(\tR\vredirectUri\"C\n" +
+	"\x11RelayLoginRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x12\n" +
+	"\x04form\x18\x02 \x01(\tR\x04form\"C\n" +
+	"\x0fRelayLoginReply\x12\x16\n" +
+	"\x06answer\x18\x01 \x01(\tR\x06answer\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\"\x10\n" +
 	"\x0eGetSelfRequest\"\xa3\x03\n" +
 	"\fGetSelfReply\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x129\n" +
@@ -21930,12 +22152,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rsecret_sha256\x18\x03 \x01(\fR\fsecretSha256\"@\n" +
 	"\x14ExchangeTokenRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"l\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x01\n" +
 	"\n" +
 	"LoginReply\x122\n" +
 	"\asession\x18\x01 \x01(\v2\x18.conclave.vault.v1.TokenR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x14\n" +
 	"\x12EnrolFactorRequest\":\n" +
 	"\x10EnrolFactorReply\x12\x10\n" +
 	"\x03uri\x18\x01 \x01(\tR\x03uri\x12\x14\n" +
@@ -22689,10 +22912,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0eExecuteRequest\x12(.conclave.vault.v1.ExecuteRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/requests/{id}:execute\x12p\n" +
 	"\rStartLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/lockdowns\x12t\n" +
 	"\fLiftLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/lockdowns:lift\x12z\n" +
-	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xb9\a\n" +
+	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xb1\b\n" +
 	"\x06Logins\x12s\n" +
 	"\vGetProvider\x12%.conclave.vault.v1.GetProviderRequest\x1a#.conclave.vault.v1.GetProviderReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/provider\x12a\n" +
-	"\x05Login\x12\x1f.conclave.vault.v1.LoginRequest\x1a\x1d.conclave.vault.v1.LoginReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/login\x12z\n" +
+	"\x05Login\x12\x1f.conclave.vault.v1.LoginRequest\x1a\x1d.conclave.vault.v1.LoginReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/login\x12v\n" +
+	"\n" +
+	"RelayLogin\x12$.conclave.vault.v1.RelayLoginRequest\x1a\".conclave.vault.v1.RelayLoginReply\"\x1e\x82\xd3\xe4\x93\x02\x18:\x01*\"\x13/api/v1/login:relay\x12z\n" +
 	"\rExchangeToken\x12'.conclave.vault.v1.ExchangeTokenRequest\x1a\x1d.conclave.vault.v1.LoginReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/login:exchange\x12c\n" +
 	"\aGetSelf\x12!.conclave.vault.v1.GetSelfRequest\x1a\x1f.conclave.vault.v1.GetSelfReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/self\x12z\n" +
 	"\vEnrolFactor\x12%.conclave.vault.v1.EnrolFactorRequest\x1a#.conclave.vault.v1.EnrolFactorReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:enrol\x12\x83\x01\n" +
@@ -22764,7 +22989,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 274)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 276)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                    // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                   // 1: conclave.vault.v1.NodeAction
@@ -22932,192 +23157,194 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*Provider)(nil),                  // 163: conclave.vault.v1.Provider
 	(*GetProviderRequest)(nil),        // 164: conclave.vault.v1.GetProviderRequest
 	(*GetProviderReply)(nil),          // 165: conclave.vault.v1.GetProviderReply
-	(*GetSelfRequest)(nil),            // 166: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),              // 167: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),               // 168: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),     // 169: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),              // 170: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),      // 171: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                // 172: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),        // 173: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),          // 174: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),       // 175: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),         // 176: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),        // 177: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),              // 178: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                // 179: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                  // 180: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),         // 181: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                 // 182: conclave.vault.v1.EventList
-	(*Event)(nil),                     // 183: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),        // 184: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),          // 185: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                    // 186: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),           // 187: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),             // 188: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),            // 189: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                       // 190: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),          // 191: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),            // 192: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                  // 193: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),      // 194: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),           // 195: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),           // 196: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),             // 197: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),        // 198: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),          // 199: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),              // 200: conclave.vault.v1.ProvenRecord
-	(*Issuer)(nil),                    // 201: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),         // 202: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                  // 203: conclave.vault.v1.Template
-	(*Issued)(nil),                    // 204: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),          // 205: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),               // 206: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),        // 207: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),          // 208: conclave.vault.v1.ListIssuersReply
-	(*SetIssuerRequest)(nil),          // 209: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),        // 210: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),     // 211: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil), // 212: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),   // 213: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),     // 214: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),          // 215: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),           // 216: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),           // 217: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),             // 218: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),               // 219: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),          // 220: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),         // 221: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),           // 222: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),       // 223: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),       // 224: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),         // 225: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                 // 226: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                // 227: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),           // 228: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                    // 229: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),        // 230: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),            // 231: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),       // 232: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),         // 233: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                  // 234: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),         // 235: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),           // 236: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),              // 237: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),            // 238: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),       // 239: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),      // 240: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),      // 241: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),   // 242: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),        // 243: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),           // 244: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),        // 245: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),          // 246: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),               // 247: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),      // 248: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),        // 249: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),         // 250: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),   // 251: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),    // 252: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),               // 253: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),        // 254: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),     // 255: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),       // 256: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),             // 257: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                  // 258: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),              // 259: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),         // 260: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                      // 261: conclave.vault.v1.Deal
-	(*SealedShare)(nil),               // 262: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),              // 263: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),         // 264: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),           // 265: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),           // 266: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),             // 267: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                  // 268: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                // 269: conclave.vault.v1.ViewMember
-	(*Master)(nil),                    // 270: conclave.vault.v1.Master
-	nil,                               // 271: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                               // 272: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                               // 273: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                               // 274: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                               // 275: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),     // 276: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 277: google.protobuf.Duration
+	(*RelayLoginRequest)(nil),         // 166: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),           // 167: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),            // 168: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),              // 169: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),               // 170: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),     // 171: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),              // 172: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),      // 173: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                // 174: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),        // 175: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),          // 176: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),       // 177: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),         // 178: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),        // 179: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),              // 180: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                // 181: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                  // 182: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),         // 183: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                 // 184: conclave.vault.v1.EventList
+	(*Event)(nil),                     // 185: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),        // 186: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),          // 187: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                    // 188: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),           // 189: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),             // 190: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),            // 191: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                       // 192: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),          // 193: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),            // 194: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                  // 195: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),      // 196: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),           // 197: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),           // 198: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),             // 199: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),        // 200: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),          // 201: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),              // 202: conclave.vault.v1.ProvenRecord
+	(*Issuer)(nil),                    // 203: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),         // 204: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                  // 205: conclave.vault.v1.Template
+	(*Issued)(nil),                    // 206: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),          // 207: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),               // 208: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),        // 209: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),          // 210: conclave.vault.v1.ListIssuersReply
+	(*SetIssuerRequest)(nil),          // 211: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),        // 212: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),     // 213: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil), // 214: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),   // 215: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),     // 216: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),          // 217: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),           // 218: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),           // 219: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),             // 220: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),               // 221: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),          // 222: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),         // 223: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),           // 224: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),       // 225: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),       // 226: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),         // 227: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                 // 228: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                // 229: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),           // 230: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                    // 231: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),        // 232: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),            // 233: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),       // 234: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),         // 235: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                  // 236: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),         // 237: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),           // 238: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),              // 239: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),            // 240: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),       // 241: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),      // 242: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),      // 243: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),   // 244: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),        // 245: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),           // 246: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),        // 247: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),          // 248: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),               // 249: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),      // 250: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),        // 251: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),         // 252: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),   // 253: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),    // 254: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),               // 255: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),        // 256: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),     // 257: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),       // 258: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),             // 259: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                  // 260: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),              // 261: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),         // 262: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                      // 263: conclave.vault.v1.Deal
+	(*SealedShare)(nil),               // 264: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),              // 265: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),         // 266: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),           // 267: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),           // 268: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),             // 269: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                  // 270: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                // 271: conclave.vault.v1.ViewMember
+	(*Master)(nil),                    // 272: conclave.vault.v1.Master
+	nil,                               // 273: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                               // 274: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                               // 275: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                               // 276: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                               // 277: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),     // 278: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 279: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	276, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	278, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	278, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	22,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	277, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	276, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	279, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	278, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	277, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	279, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	27,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	276, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	277, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	277, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	278, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	279, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	279, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	14,  // 12: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	14,  // 13: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	14,  // 14: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 15: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	22,  // 16: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	22,  // 17: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	276, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	277, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	278, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	278, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	279, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 21: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	276, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	277, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	278, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	279, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	39,  // 24: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	27,  // 25: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
 	27,  // 26: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	26,  // 27: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 28: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	276, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	278, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	28,  // 30: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	50,  // 31: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	22,  // 32: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	30,  // 33: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	276, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	277, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	276, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	276, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	276, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	276, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	276, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	276, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	276, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	276, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	276, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	276, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	278, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	279, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	278, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	278, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	278, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	278, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	278, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	278, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	278, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	278, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	278, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	278, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	35,  // 46: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	276, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	276, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	276, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	276, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	277, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	278, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	278, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	278, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	278, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	279, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	29,  // 52: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	31,  // 53: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	276, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	276, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	278, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	278, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	29,  // 56: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	276, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	276, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	278, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	278, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	36,  // 59: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	276, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	277, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	277, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	277, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	278, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	279, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	279, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	279, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	38,  // 64: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	277, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	279, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	39,  // 66: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	277, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	276, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	277, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	277, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	277, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	279, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	278, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	279, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	279, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	279, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	37,  // 72: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	37,  // 73: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	37,  // 74: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -23126,190 +23353,190 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	49,  // 77: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	49,  // 78: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	51,  // 79: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	276, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	271, // 81: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	278, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	273, // 81: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	61,  // 82: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	272, // 83: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	274, // 83: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	61,  // 84: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	273, // 85: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	275, // 85: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	61,  // 86: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	274, // 87: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	276, // 87: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	61,  // 88: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	79,  // 89: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	276, // 90: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	276, // 91: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	234, // 92: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	238, // 93: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	278, // 90: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	278, // 91: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	236, // 92: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	240, // 93: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	51,  // 94: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	78,  // 95: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	276, // 96: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	278, // 96: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	80,  // 97: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	277, // 98: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	276, // 99: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	276, // 100: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	277, // 101: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	276, // 102: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	276, // 103: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	279, // 98: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	278, // 99: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	278, // 100: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	279, // 101: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	278, // 102: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	278, // 103: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	87,  // 104: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	276, // 105: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	278, // 105: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	89,  // 106: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	88,  // 107: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	277, // 108: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	276, // 109: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	277, // 110: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	279, // 108: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	278, // 109: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	279, // 110: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	107, // 111: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	276, // 112: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	278, // 112: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	107, // 113: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	277, // 114: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	277, // 115: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	279, // 114: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	279, // 115: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	106, // 116: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	106, // 117: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	276, // 118: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	276, // 119: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	276, // 120: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	277, // 121: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	276, // 122: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	276, // 123: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	276, // 124: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	277, // 125: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	278, // 118: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	278, // 119: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 120: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	279, // 121: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	278, // 122: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	278, // 123: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	278, // 124: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	279, // 125: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	109, // 126: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	163, // 127: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	276, // 128: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	278, // 128: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	108, // 129: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	108, // 130: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 131: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 132: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	277, // 133: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	276, // 134: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	276, // 135: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	276, // 136: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	279, // 133: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	278, // 134: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	278, // 135: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	278, // 136: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	120, // 137: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	120, // 138: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	276, // 139: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	278, // 139: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	120, // 140: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	124, // 141: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	277, // 142: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	279, // 142: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	131, // 143: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	276, // 144: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	275, // 145: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	278, // 144: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	277, // 145: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	136, // 146: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	276, // 147: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	278, // 147: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	121, // 148: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	45,  // 149: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	21,  // 150: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	145, // 151: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	39,  // 152: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	189, // 153: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	276, // 154: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	191, // 153: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	278, // 154: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	141, // 155: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	145, // 156: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	189, // 157: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	191, // 157: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	136, // 158: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	144, // 159: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	276, // 160: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	278, // 160: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	39,  // 161: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	149, // 162: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	154, // 163: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	154, // 164: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	276, // 165: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 165: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	155, // 166: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	156, // 167: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	276, // 168: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	276, // 169: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	278, // 168: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	278, // 169: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	162, // 170: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	276, // 171: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	278, // 171: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 172: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	276, // 173: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 173: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	106, // 174: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	168, // 175: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	276, // 176: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	276, // 177: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	170, // 175: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	278, // 176: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	278, // 177: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	106, // 178: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	276, // 179: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	183, // 180: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	180, // 181: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	276, // 182: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	276, // 183: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	183, // 184: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	180, // 185: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	276, // 186: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	186, // 187: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	276, // 188: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	276, // 189: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	190, // 190: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	189, // 191: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	276, // 192: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	193, // 193: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	180, // 194: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	180, // 195: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	195, // 196: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	200, // 197: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	195, // 198: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	200, // 199: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	202, // 200: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	203, // 201: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	276, // 202: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	276, // 203: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	278, // 179: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	185, // 180: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	182, // 181: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	278, // 182: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	278, // 183: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	185, // 184: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	182, // 185: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	278, // 186: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	188, // 187: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	278, // 188: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	278, // 189: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	192, // 190: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	191, // 191: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	278, // 192: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	195, // 193: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	182, // 194: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	182, // 195: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	197, // 196: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	202, // 197: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	197, // 198: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	202, // 199: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	204, // 200: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	205, // 201: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	278, // 202: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	278, // 203: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 204: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	277, // 205: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	277, // 206: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	276, // 207: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	276, // 208: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	276, // 209: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	201, // 210: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	201, // 211: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	203, // 212: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	279, // 205: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	279, // 206: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	278, // 207: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	278, // 208: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	278, // 209: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	203, // 210: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	203, // 211: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	205, // 212: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
 	2,   // 213: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
 	2,   // 214: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	277, // 215: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	277, // 216: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	277, // 217: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	277, // 218: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	276, // 219: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	204, // 220: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	277, // 221: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	204, // 222: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	226, // 223: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	227, // 224: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	228, // 225: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	277, // 226: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	226, // 227: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	277, // 228: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	234, // 229: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	276, // 230: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	276, // 231: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	226, // 232: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	277, // 233: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	244, // 234: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	247, // 235: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	258, // 236: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	229, // 237: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	277, // 238: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	279, // 215: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	279, // 216: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	279, // 217: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	279, // 218: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	278, // 219: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	206, // 220: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	279, // 221: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	206, // 222: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	228, // 223: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	229, // 224: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	230, // 225: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	279, // 226: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	228, // 227: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	279, // 228: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	236, // 229: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	278, // 230: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	278, // 231: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	228, // 232: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	279, // 233: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	246, // 234: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	249, // 235: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	260, // 236: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	231, // 237: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	279, // 238: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
 	107, // 239: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	228, // 240: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	258, // 241: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	258, // 242: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	276, // 243: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	276, // 244: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	276, // 245: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	229, // 246: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	259, // 247: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	260, // 248: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	261, // 249: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	263, // 250: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	253, // 251: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	276, // 252: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	262, // 253: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	276, // 254: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	229, // 255: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	270, // 256: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	227, // 257: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	268, // 258: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	269, // 259: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	227, // 260: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	234, // 261: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	238, // 262: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	276, // 263: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	230, // 240: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	260, // 241: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	260, // 242: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	278, // 243: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	278, // 244: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 245: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	231, // 246: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	261, // 247: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	262, // 248: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	263, // 249: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	265, // 250: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	255, // 251: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	278, // 252: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	264, // 253: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	278, // 254: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	231, // 255: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	272, // 256: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	229, // 257: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	270, // 258: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	271, // 259: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	229, // 260: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	236, // 261: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	240, // 262: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	278, // 263: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
 	3,   // 264: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
 	9,   // 265: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
 	10,  // 266: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
@@ -23388,184 +23615,186 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	159, // 339: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
 	160, // 340: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
 	164, // 341: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	170, // 342: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	171, // 343: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	166, // 344: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	173, // 345: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	169, // 346: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	175, // 347: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	177, // 348: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	205, // 349: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	207, // 350: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	209, // 351: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	210, // 352: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	211, // 353: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	212, // 354: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	214, // 355: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	215, // 356: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	216, // 357: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	217, // 358: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	220, // 359: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	221, // 360: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	223, // 361: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	224, // 362: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	181, // 363: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	184, // 364: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	191, // 365: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	194, // 366: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	196, // 367: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	198, // 368: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	178, // 369: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	187, // 370: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	239, // 371: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	240, // 372: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	241, // 373: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	242, // 374: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	243, // 375: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	245, // 376: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	248, // 377: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	249, // 378: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	250, // 379: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	251, // 380: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	252, // 381: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	230, // 382: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	231, // 383: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	232, // 384: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	237, // 385: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	254, // 386: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	255, // 387: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	235, // 388: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	264, // 389: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	266, // 390: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	25,  // 391: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 392: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 393: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	182, // 394: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	25,  // 395: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 396: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	24,  // 397: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	53,  // 398: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	25,  // 399: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	34,  // 400: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	25,  // 401: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 402: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 403: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	25,  // 404: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 405: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	16,  // 406: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	18,  // 407: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	34,  // 408: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	42,  // 409: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	42,  // 410: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	44,  // 411: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	42,  // 412: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	34,  // 413: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	48,  // 414: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	55,  // 415: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	57,  // 416: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	59,  // 417: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	57,  // 418: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	63,  // 419: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	65,  // 420: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	69,  // 421: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	67,  // 422: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	71,  // 423: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	73,  // 424: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	75,  // 425: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	77,  // 426: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	86,  // 427: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	91,  // 428: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	93,  // 429: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	34,  // 430: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	99,  // 431: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	103, // 432: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	103, // 433: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	103, // 434: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	105, // 435: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	34,  // 436: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 437: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 438: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	114, // 439: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	96,  // 440: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	96,  // 441: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	34,  // 442: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	116, // 443: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	82,  // 444: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	118, // 445: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	84,  // 446: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	123, // 447: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	123, // 448: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	125, // 449: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	34,  // 450: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 451: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 452: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	130, // 453: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	133, // 454: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	135, // 455: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	138, // 456: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	140, // 457: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	143, // 458: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	34,  // 459: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	148, // 460: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	151, // 461: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	153, // 462: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	153, // 463: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	153, // 464: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	34,  // 465: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	34,  // 466: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	161, // 467: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	165, // 468: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	172, // 469: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	172, // 470: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	167, // 471: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	174, // 472: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	34,  // 473: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	176, // 474: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	34,  // 475: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	206, // 476: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	208, // 477: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	206, // 478: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	206, // 479: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	206, // 480: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	213, // 481: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	219, // 482: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	219, // 483: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	219, // 484: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	218, // 485: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	219, // 486: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	222, // 487: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	219, // 488: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	225, // 489: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	182, // 490: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	185, // 491: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	192, // 492: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	195, // 493: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	197, // 494: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	199, // 495: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	179, // 496: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	188, // 497: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	257, // 498: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 499: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 500: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 501: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 502: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	246, // 503: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	257, // 504: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 505: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 506: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 507: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 508: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 509: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	257, // 510: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	233, // 511: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	265, // 512: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	257, // 513: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	256, // 514: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	236, // 515: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	265, // 516: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	267, // 517: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	391, // [391:518] is the sub-list for method output_type
-	264, // [264:391] is the sub-list for method input_type
+	172, // 342: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	166, // 343: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	173, // 344: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	168, // 345: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	175, // 346: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	171, // 347: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	177, // 348: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	179, // 349: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	207, // 350: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	209, // 351: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	211, // 352: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	212, // 353: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	213, // 354: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	214, // 355: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	216, // 356: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	217, // 357: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	218, // 358: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	219, // 359: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	222, // 360: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	223, // 361: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	225, // 362: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	226, // 363: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	183, // 364: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	186, // 365: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	193, // 366: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	196, // 367: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	198, // 368: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	200, // 369: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	180, // 370: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	189, // 371: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	241, // 372: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	242, // 373: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	243, // 374: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	244, // 375: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	245, // 376: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	247, // 377: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	250, // 378: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	251, // 379: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	252, // 380: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	253, // 381: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	254, // 382: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	232, // 383: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	233, // 384: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	234, // 385: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	239, // 386: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	256, // 387: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	257, // 388: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	237, // 389: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	266, // 390: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	268, // 391: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	25,  // 392: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 393: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 394: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	184, // 395: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	25,  // 396: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 397: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	24,  // 398: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	53,  // 399: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	25,  // 400: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	34,  // 401: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	25,  // 402: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 403: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 404: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	25,  // 405: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 406: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	16,  // 407: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	18,  // 408: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	34,  // 409: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	42,  // 410: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	42,  // 411: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	44,  // 412: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	42,  // 413: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	34,  // 414: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	48,  // 415: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	55,  // 416: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	57,  // 417: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	59,  // 418: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	57,  // 419: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	63,  // 420: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	65,  // 421: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	69,  // 422: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	67,  // 423: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	71,  // 424: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	73,  // 425: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	75,  // 426: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	77,  // 427: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	86,  // 428: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	91,  // 429: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	93,  // 430: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	34,  // 431: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	99,  // 432: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	103, // 433: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	103, // 434: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	103, // 435: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	105, // 436: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	34,  // 437: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 438: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 439: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	114, // 440: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	96,  // 441: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	96,  // 442: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	34,  // 443: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	116, // 444: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	82,  // 445: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	118, // 446: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	84,  // 447: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	123, // 448: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	123, // 449: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	125, // 450: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	34,  // 451: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 452: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 453: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	130, // 454: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	133, // 455: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	135, // 456: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	138, // 457: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	140, // 458: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	143, // 459: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	34,  // 460: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	148, // 461: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	151, // 462: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	153, // 463: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	153, // 464: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	153, // 465: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	34,  // 466: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	34,  // 467: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	161, // 468: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	165, // 469: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	174, // 470: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	167, // 471: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	174, // 472: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	169, // 473: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	176, // 474: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	34,  // 475: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	178, // 476: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	34,  // 477: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	208, // 478: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	210, // 479: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	208, // 480: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	208, // 481: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	208, // 482: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	215, // 483: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	221, // 484: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	221, // 485: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	221, // 486: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	220, // 487: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	221, // 488: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	224, // 489: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	221, // 490: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	227, // 491: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	184, // 492: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	187, // 493: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	194, // 494: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	197, // 495: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	199, // 496: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	201, // 497: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	181, // 498: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	190, // 499: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	259, // 500: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 501: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 502: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 503: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 504: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	248, // 505: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	259, // 506: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 507: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 508: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 509: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 510: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 511: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	259, // 512: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	235, // 513: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	267, // 514: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	259, // 515: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	258, // 516: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	238, // 517: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	267, // 518: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	269, // 519: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	392, // [392:520] is the sub-list for method output_type
+	264, // [264:392] is the sub-list for method input_type
 	264, // [264:264] is the sub-list for extension type_name
 	264, // [264:264] is the sub-list for extension extendee
 	0,   // [0:264] is the sub-list for field type_name
@@ -23586,15 +23815,15 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[200].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[207].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[202].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[209].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   274,
+			NumMessages:   276,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

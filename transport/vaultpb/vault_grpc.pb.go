@@ -3580,6 +3580,7 @@ var Approvals_ServiceDesc = grpc.ServiceDesc{
 const (
 	Logins_GetProvider_FullMethodName    = "/conclave.vault.v1.Logins/GetProvider"
 	Logins_Login_FullMethodName          = "/conclave.vault.v1.Logins/Login"
+	Logins_RelayLogin_FullMethodName     = "/conclave.vault.v1.Logins/RelayLogin"
 	Logins_ExchangeToken_FullMethodName  = "/conclave.vault.v1.Logins/ExchangeToken"
 	Logins_GetSelf_FullMethodName        = "/conclave.vault.v1.Logins/GetSelf"
 	Logins_EnrolFactor_FullMethodName    = "/conclave.vault.v1.Logins/EnrolFactor"
@@ -3598,6 +3599,9 @@ type LoginsClient interface {
 	GetProvider(ctx context.Context, in *GetProviderRequest, opts ...grpc.CallOption) (*GetProviderReply, error)
 	// Login exchanges an identity provider's token for a session, which is an API token. It needs no credential.
 	Login(ctx context.Context, in *LoginRequest, opts ...grpc.CallOption) (*LoginReply, error)
+	// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+	// cluster, and passes on no token but the ID token. It needs no credential.
+	RelayLogin(ctx context.Context, in *RelayLoginRequest, opts ...grpc.CallOption) (*RelayLoginReply, error)
 	// ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 	// with its parent. The token in the request is the only credential that counts.
 	ExchangeToken(ctx context.Context, in *ExchangeTokenRequest, opts ...grpc.CallOption) (*LoginReply, error)
@@ -3638,6 +3642,16 @@ func (c *loginsClient) Login(ctx context.Context, in *LoginRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LoginReply)
 	err := c.cc.Invoke(ctx, Logins_Login_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) RelayLogin(ctx context.Context, in *RelayLoginRequest, opts ...grpc.CallOption) (*RelayLoginReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RelayLoginReply)
+	err := c.cc.Invoke(ctx, Logins_RelayLogin_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -3714,6 +3728,9 @@ type LoginsServer interface {
 	GetProvider(context.Context, *GetProviderRequest) (*GetProviderReply, error)
 	// Login exchanges an identity provider's token for a session, which is an API token. It needs no credential.
 	Login(context.Context, *LoginRequest) (*LoginReply, error)
+	// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+	// cluster, and passes on no token but the ID token. It needs no credential.
+	RelayLogin(context.Context, *RelayLoginRequest) (*RelayLoginReply, error)
 	// ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 	// with its parent. The token in the request is the only credential that counts.
 	ExchangeToken(context.Context, *ExchangeTokenRequest) (*LoginReply, error)
@@ -3745,6 +3762,9 @@ func (UnimplementedLoginsServer) GetProvider(context.Context, *GetProviderReques
 }
 func (UnimplementedLoginsServer) Login(context.Context, *LoginRequest) (*LoginReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Login not implemented")
+}
+func (UnimplementedLoginsServer) RelayLogin(context.Context, *RelayLoginRequest) (*RelayLoginReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayLogin not implemented")
 }
 func (UnimplementedLoginsServer) ExchangeToken(context.Context, *ExchangeTokenRequest) (*LoginReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExchangeToken not implemented")
@@ -3817,6 +3837,24 @@ func _Logins_Login_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LoginsServer).Login(ctx, req.(*LoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_RelayLogin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayLoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).RelayLogin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_RelayLogin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).RelayLogin(ctx, req.(*RelayLoginRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3943,6 +3981,10 @@ var Logins_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Login",
 			Handler:    _Logins_Login_Handler,
+		},
+		{
+			MethodName: "RelayLogin",
+			Handler:    _Logins_RelayLogin_Handler,
 		},
 		{
 			MethodName: "ExchangeToken",

@@ -17,15 +17,15 @@ import (
 func TestAStolenSigningKeyLogsNobodyIn(t *testing.T) {
 	c, p := vaulttest.Start(t, "n1"), oidctest.Start(t)
 	n1 := c.Node("n1")
-	logins := oidc.NewLogins(n1.Control)
+	logins := n1.Logins
 	_, err := logins.Trust(t.Context(), c.Admin, vaulttest.Request(), fsm.TrustAuthority{Authority: fsm.ForeignAuthority{
 		Name: "sso", Certificates: [][]byte{p.Certificate().Raw}, Provider: &fsm.Provider{Issuer: p.URL, Audience: oidctest.ClientID},
-	}})
+	}}, oidc.Credentials{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	login := func(secret byte) (policy.Principal, error) {
-		session, _, err := logins.Login(t.Context(), "sso", p.Token(nil), [32]byte{secret})
+		session, err := logins.Login(t.Context(), "sso", p.Token(nil), [32]byte{secret})
 		return policy.Principal{ID: fsm.ActorOf(c.ID, session.Role, session.Name), Credential: session.Credential, Factors: policy.FactorToken}, err
 	}
 	thief, err := login(1)

@@ -3,7 +3,7 @@ package oidc
 import (
 	"encoding/json"
 	"errors"
-	"slices"
+	"maps"
 	"testing"
 	"time"
 
@@ -65,23 +65,32 @@ var byMail = &fsm.Provider{
 	Audience: "conclave", SubjectClaim: "sub", IdentityClaim: "email", GroupsClaim: "realm/roles", Require: []fsm.Label{{Name: "hd", Value: "example.com"}}, FactorAMR: []string{"mfa"}, FactorACR: []string{"gold"},
 }
 
-func said(t testing.TB, more string) (c claims) {
-	for _, text := range []string{`{"sub":"1","iat":1010,"email":"Kim@example.com","email_verified":true,"hd":"example.com","realm":{"roles":["web","a b","pay","web",7]}}`, more} {
-		if err := json.Unmarshal([]byte(text), &c); err != nil {
+func said(t testing.TB, more string) claims {
+	c := claims{}
+	const usual = `{"sub":"1","iat":1010,"aud":"conclave","email":"Kim@example.com","email_verified":true,"hd":"example.com"}`
+	for _, text := range []string{usual, more} {
+		part, err := parseClaims([]byte(text))
+		if err != nil {
 			t.Fatal(err)
 		}
+		maps.Copy(c, part)
 	}
 	return c
 }
 
 func TestClaims(t *testing.T) {
-	if open, err := said(t, `{}`).session(byMail); err != nil || open.Name != "kim@example.com" || !slices.Equal(open.Session.Groups, []string{"pay", "web"}) {
-		t.Errorf("%+v, %v", open, err)
+	for more, want := range map[string]string{
+		`{}`: "kim@example.com", `{"email":"kim@maİl.example"}`: "kim@maİl.example", `{"email":"\u212Aim@example.com"}`: "\u212Aim@example.com",
+		`{"email_verified":"true"}`: "kim@example.com", `{"email_verified":null,"xms_edov":true}`: "kim@example.com",
+	} {
+		if open, err := said(t, more).session(byMail); err != nil || open.Name != want {
+			t.Errorf("%s: %+v, %v", more, open, err)
+		}
 	}
-	if open, _ := said(t, `{"email":"kim@maİl.example"}`).session(byMail); fsm.IsForeignName(open.Name) {
-		t.Errorf("another domain's address is %s", open.Name)
-	}
-	for _, bad := range []string{`{"hd":"evil.example"}`, `{"sub":7}`, `{"events":{}}`, `{"realm":{}}`, `{"email_verified":false}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`, `{"_claim_names":{"realm/roles":"src1"}}`} {
+	for _, bad := range []string{
+		`{"hd":"evil.example"}`, `{"sub":true}`, `{"sub":"a\ud800"}`, `{"events":{}}`, `{"email_verified":false}`, `{"email_verified":null}`,
+		`{"email_verified":false,"xms_edov":true}`, `{"aud":["conclave","wiki"],"azp":"wiki"}`,
+	} {
 		if _, err := said(t, bad).session(byMail); err == nil {
 			t.Errorf("accepted: %s", bad)
 		}
@@ -95,7 +104,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// FuzzClaims: whatever a provider has signed, a session has a subject and a name, and groups that grants can name.
+// FuzzClaims: whatever a provider has signed, a session has a subject and a name.
 func FuzzClaims(f *testing.F) {
 	f.Add(`{"realm":[{"roles":1}],"auth_time":1e300,"amr":"mfa"}`)
 	f.Fuzz(func(t *testing.T, more string) {
@@ -103,8 +112,23 @@ func FuzzClaims(f *testing.F) {
 			return
 		}
 		open, err := said(t, more).session(byMail)
-		if err == nil && (open.Subject == "" || open.Name == "" || slices.ContainsFunc(open.Session.Groups, func(g string) bool { return !fsm.IsForeignName(g) })) {
+		if err == nil && (open.Subject == "" || open.Name == "") {
 			t.Errorf("%+v", open)
+		}
+	})
+}
+
+// FuzzKeySet: whatever is accepted is stored in a form that reads back the same, and has only public keys.
+func FuzzKeySet(f *testing.F) {
+	f.Add(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"},{"use":"enc"}]}`)
+	f.Add("-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n")
+	f.Fuzz(func(t *testing.T, file string) {
+		set, err := ReadKeySet([]byte(file))
+		if err != nil {
+			return
+		}
+		if again, err := ReadKeySet(set); err != nil || string(again) != string(set) {
+			t.Errorf("%s reads back as %s, %v", set, again, err)
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
-	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/sync/semaphore"
 
@@ -33,6 +33,9 @@ const (
 
 // ErrProvider: the provider does not answer, or not as one.
 var ErrProvider = errors.New("the provider's keys cannot be fetched")
+
+// ErrRelay is the same for a request that a node sends on behalf of a login.
+var ErrRelay = errors.New("the node cannot relay the login")
 
 // algorithms have public keys. A provider's HMAC secret is known to its clients too.
 var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
@@ -72,16 +75,21 @@ func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // keySet is what one node knows of one provider's keys. go-oidc's own never forgets a key until it meets an unknown one, and asks again for each of those.
 type keySet struct {
-	issuer string
-	client *http.Client
-	since  uint64               // of the rule that it was made for
-	now    func() time.Duration // a clock that nobody sets
+	issuer  string
+	address string                                // of the keys; empty: discovery names it
+	fixed   bool                                  // the keys are the administrator's, and never fetched
+	bearer  func(context.Context) ([]byte, error) // the token to fetch with; nil: none
+	client  *http.Client
+	since   uint64               // of the rule that it was made for
+	now     func() time.Duration // a clock that nobody sets
 
 	turn           *semaphore.Weighted
 	keys           []jose.JSONWebKey
 	fetched, tried time.Duration
 	failed         error // of the last try
 	triedEver      bool
+
+	relay relay
 }
 
 // verify returns the payload of a token, and which of the provider's keys has signed it.
@@ -97,7 +105,7 @@ func (s *keySet) verify(ctx context.Context, token string) (payload []byte, sign
 			return nil, signer, err
 		}
 		for _, key := range keys {
-			if id != "" && key.KeyID != id {
+			if id != "" && key.KeyID != "" && key.KeyID != id {
 				continue
 			}
 			if payload, err := signed.Verify(key); err == nil {
@@ -106,11 +114,18 @@ func (s *keySet) verify(ctx context.Context, token string) (payload []byte, sign
 			}
 		}
 	}
+	if s.fixed {
+		return nil, signer, errors.New("it is not signed by any of the provider's keys, which are fixed: " +
+			"if the provider has a new key, an administrator must repeat conclave provider add --jwks-file")
+	}
 	return nil, signer, errors.New("it is not signed by any of the provider's keys")
 }
 
 // current returns the keys, and fetches them first if they are old or again is set. A try that comes too soon waits, so a token of a new key is not refused.
 func (s *keySet) current(ctx context.Context, again bool) ([]jose.JSONWebKey, error) {
+	if s.fixed {
+		return s.keys, nil
+	}
 	arrived := s.now()
 	if err := s.turn.Acquire(ctx, 1); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrProvider, err)
@@ -137,16 +152,16 @@ func (s *keySet) current(ctx context.Context, again bool) ([]jose.JSONWebKey, er
 func (s *keySet) fetch(ctx context.Context) (keys []jose.JSONWebKey, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout) // others wait for this answer, too
 	defer cancel()
-	var found struct {
-		Keys string `json:"jwks_uri"`
-	}
-	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, s.client), s.issuer)
-	if err == nil {
-		err = provider.Claims(&found)
+	found := discovery{Keys: s.address}
+	if s.address == "" {
+		found, err = s.discover(ctx)
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err == nil {
 		err = s.get(ctx, found.Keys, &set)
+	}
+	if err == nil && set.Keys == nil && s.address != "" {
+		err = fmt.Errorf("%s is not a JSON Web Key Set", s.address)
 	}
 	for _, raw := range set.Keys {
 		var key jose.JSONWebKey
@@ -158,9 +173,28 @@ func (s *keySet) fetch(ctx context.Context) (keys []jose.JSONWebKey, err error) 
 		return []jose.JSONWebKey{}, nil // it has withdrawn all
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w from %s: %.300s", ErrProvider, s.issuer, err.Error())
+		return nil, fmt.Errorf("%w from %s: %.400s", ErrProvider, s.issuer, err.Error())
 	}
 	return keys, nil
+}
+
+// discovery is a provider's metadata (OpenID Connect Discovery §3).
+type discovery struct {
+	Issuer      string   `json:"issuer"`
+	Keys        string   `json:"jwks_uri"`
+	Token       string   `json:"token_endpoint"`
+	Device      string   `json:"device_authorization_endpoint"`
+	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
+}
+
+// discover does not use go-oidc, which cannot send a token.
+func (s *keySet) discover(ctx context.Context) (found discovery, err error) {
+	err = s.get(ctx, strings.TrimSuffix(s.issuer, "/")+"/.well-known/openid-configuration", &found)
+	if err == nil && found.Issuer != s.issuer { // §4.3
+		err = fmt.Errorf("discovery names the issuer %.200q: --issuer must be exactly the iss claim of the tokens, "+
+			"and --jwks-url gives another address for the keys", found.Issuer)
+	}
+	return found, err
 }
 
 func (s *keySet) get(ctx context.Context, address string, into any) error {
@@ -168,13 +202,29 @@ func (s *keySet) get(ctx context.Context, address string, into any) error {
 	if err != nil {
 		return err
 	}
+	request.Header.Set("Accept", "application/json, application/jwk-set+json")
+	if s.bearer != nil {
+		token, err := s.bearer(ctx)
+		if err != nil {
+			return fmt.Errorf("decrypting the discovery token: %w", err)
+		}
+		request.Header.Set("Authorization", "Bearer "+string(token)) // net/http drops it on a redirect to another host
+		clear(token)
+	}
 	answer, err := s.client.Do(request)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
+	if answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("%s returned %s; give conclave provider add a valid --discovery-token-file, or the keys with --jwks-file",
+			address, answer.Status)
+	}
 	if answer.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s returned %s", address, answer.Status)
 	}
-	return json.NewDecoder(answer.Body).Decode(into)
+	if err := json.NewDecoder(answer.Body).Decode(into); err != nil {
+		return fmt.Errorf("reading %s: %w", address, err)
+	}
+	return nil
 }

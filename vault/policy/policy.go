@@ -289,6 +289,9 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		if d, denied := a.DeniesAlike(strings.TrimPrefix(p.ID.Name(), a.Name+"/")); denied {
 			return "", fmt.Errorf("%w: %s was denied at index %d; ask an administrator", ErrUnauthenticated, fsm.WhoOf(p.ID), d.Index)
 		}
+		if rec.Session().GroupsUnknown && s.Access().DeniesGroupOf(a.Name) {
+			return "", fmt.Errorf("%w: %s", ErrUnauthenticated, a.UnknownGroups())
+		}
 	}
 	return rec.Role, nil
 }

@@ -1,19 +1,25 @@
 // Package login gets an ID token from a provider of OpenID Connect, for the person at the terminal: by the device flow (RFC 8628), or by a browser on this
 // machine (RFC 8252, with PKCE). It knows nothing of the cluster, which verifies the token itself.
+// It also has the presets: the settings that fit well-known providers.
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
+
+	vaultoidc "github.com/conclave-vault/conclave/vault/oidc"
 )
 
 // patience is how long a person has to log in.
@@ -33,7 +39,12 @@ type Flow struct {
 	ACR    []string // asked for if Fresh
 	Port   int      // of the browser's way back; 0: any
 	Say    func(format string, args ...any)
-	Browse func(url string) // nil: the device flow, if the provider has it
+	Browse func(url string) // starts a browser
+
+	Browser bool // do not try the device flow
+	// Redirect is the browser's way back, as it is registered at the provider. If it is set, the browser also takes over when the
+	// provider refuses the client the device flow.
+	Redirect string
 }
 
 // Token runs the flow, and returns the ID token.
@@ -45,7 +56,7 @@ func (f Flow) Token(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%w: %s: %w", ErrAway, f.Issuer, err)
 	}
 	config := &oauth2.Config{ClientID: f.ClientID, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, f.Scopes...)}
-	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a program on a person's machine has no secret
+	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a secret is added by the cluster, behind Client
 	options := []oauth2.AuthCodeOption{oidc.Nonce(f.Nonce)}
 	if f.Fresh {
 		options = append(options, oauth2.SetAuthURLParam("max_age", "0"))
@@ -54,10 +65,14 @@ func (f Flow) Token(ctx context.Context) (string, error) {
 		options = append(options, oauth2.SetAuthURLParam("acr_values", strings.Join(f.ACR, " ")))
 	}
 	run := f.byBrowser
-	if f.Browse == nil && config.Endpoint.DeviceAuthURL != "" {
+	if !f.Browser && config.Endpoint.DeviceAuthURL != "" {
 		run = f.byDevice
 	}
 	token, err := run(ctx, config, options)
+	if code, description := refusal(err); vaultoidc.RefusesClient(code) || strings.Contains(description, "client_secret") {
+		err = fmt.Errorf("%w; if the client has a secret, an administrator must give its current value to conclave provider add "+
+			"--client-secret-file", err)
+	}
 	if err != nil {
 		return "", fmt.Errorf("logging in at %s: %w", f.Issuer, err)
 	}
@@ -68,8 +83,24 @@ func (f Flow) Token(ctx context.Context) (string, error) {
 	return id, nil
 }
 
+// refusal is the provider's error response (RFC 6749 §5.2) in an error; empty if it has none.
+func refusal(err error) (code, description string) {
+	var said struct {
+		Code        string `json:"error"`
+		Description string `json:"error_description"`
+	}
+	if refused, is := errors.AsType[*oauth2.RetrieveError](err); is {
+		_ = json.Unmarshal(refused.Body, &said) // another body has no code
+	}
+	return said.Code, said.Description
+}
+
 func (f Flow) byDevice(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
 	asked, err := config.DeviceAuth(ctx, options...)
+	if code, _ := refusal(err); vaultoidc.RefusesClient(code) && f.Redirect != "" {
+		f.Say("The provider refuses the device flow (%s), so the login needs a browser.", code)
+		return f.byBrowser(ctx, config, options)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w; if this client may not use the device flow, try --browser", err)
 	}
@@ -78,11 +109,20 @@ func (f Flow) byDevice(ctx context.Context, config *oauth2.Config, options []oau
 }
 
 func (f Flow) byBrowser(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
-	back, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", f.Port))
+	redirect, err := vaultoidc.ParseRedirect(cmp.Or(f.Redirect, "http://127.0.0.1/callback"))
 	if err != nil {
 		return nil, err
 	}
-	config.RedirectURL = "http://" + back.Addr().String() + "/callback"
+	port := cmp.Or(redirect.Port(), "0")
+	if f.Port != 0 {
+		port = strconv.Itoa(f.Port)
+	}
+	back, err := net.Listen("tcp", "127.0.0.1:"+port)
+	if err != nil {
+		return nil, fmt.Errorf("listening for the browser's redirect: %w", err)
+	}
+	redirect.Host = fmt.Sprintf("%s:%d", redirect.Hostname(), back.Addr().(*net.TCPAddr).Port)
+	config.RedirectURL = redirect.String()
 	state, verifier, came := rand.Text(), oauth2.GenerateVerifier(), make(chan *http.Request, 1)
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("state") != state { // any page in the browser can call this port
@@ -103,9 +143,7 @@ func (f Flow) byBrowser(ctx context.Context, config *oauth2.Config, options []oa
 	}()
 	address := config.AuthCodeURL(state, append(options, oauth2.S256ChallengeOption(verifier))...)
 	f.Say("Open %s in a browser on this machine", address)
-	if f.Browse != nil {
-		f.Browse(address)
-	}
+	f.Browse(address)
 	select {
 	case r := <-came:
 		answer := r.URL.Query()

@@ -230,7 +230,7 @@ func ownUse(name fsm.KeyName) string {
 	case strings.HasPrefix(string(name), fsm.AuthorityKeys):
 		return "an authority of the cluster, now or formerly: it signs the nodes' certificates"
 	case name == fsm.FactorKey:
-		return "encrypts the secrets of second factors"
+		return "encrypts the secrets of second factors and identity providers"
 	case name.Own():
 		return "the cluster's own"
 	}

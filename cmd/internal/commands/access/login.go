@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/login"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -88,10 +87,26 @@ func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) erro
 	if _, _, cert, _ := e.Credentials(); f.out == "" && (cert != "" || e.HasToken()) {
 		e.Say("warning: your environment names a certificate or a token, and commands use that instead of the session")
 	}
+	for _, warning := range reply.GetWarnings() {
+		e.Say("warning: %s", warning)
+	}
+	if s := reply.GetSession(); f.factor && !s.GetFactorUntil().AsTime().After(s.GetCreatedAt().AsTime()) {
+		return f.noFactor()
+	}
 	session := cli.Message(reply.GetSession().ProtoReflect())
 	return e.Print(cli.Object{
 		{Name: "who", Value: session.Get("name")}, {Name: "groups", Value: session.Get("groups")}, {Name: "until", Value: session.Get("not_after")}, {Name: "factor_until", Value: session.Get("factor_until")}, {Name: "id", Value: session.Get("id")}, {Name: "file", Value: file},
 	})
+}
+
+// noFactor is the error of --factor when the provider has not asked for one. Keycloak, for one, ignores max_age in the device flow.
+func (f loginFlags) noFactor() error {
+	try := "conclave login --factor --browser, because some providers do not ask again in the device flow"
+	if f.browser {
+		try = "conclave factor verify, or ask an administrator to check the provider's --factor-amr and --factor-acr"
+	}
+	return kind.New(kind.Denied, "you are logged in, but the provider's token reports no second factor in the last five minutes",
+		map[string]string{kind.MetaTry: try})
 }
 
 // token is the provider's word for who logs in.
@@ -108,9 +123,14 @@ func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, pro
 	if flow.Client, err = oidc.HTTPClient(p.GetCertificates()); err != nil {
 		return "", err
 	}
-	if f.browser {
-		flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
+	if p.GetRelay() {
+		flow.Client = oidc.ThroughCluster(flow.Client, func(ctx context.Context, form string) (oidc.Answer, error) {
+			reply, err := c.RelayLogin(ctx, &vaultpb.RelayLoginRequest{Provider: p.GetName(), Form: form})
+			return oidc.Answer{JSON: reply.GetAnswer(), Refused: reply.GetRefused()}, err
+		})
 	}
+	flow.Redirect, flow.Browser = p.GetRedirectUri(), f.browser
+	flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
 	token, err := flow.Token(ctx)
 	if errors.Is(err, login.ErrAway) {
 		err = kind.New(kind.Unavailable, err.Error(), map[string]string{kind.MetaTry: "again later, or with a certificate"})
@@ -190,58 +210,6 @@ func providerCommand(e *cli.Env) *cobra.Command {
 			return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: brief, Wide: append(slices.Clone(brief), of("identity_claim"), of("groups_claim"), of("require"), cli.At("max_life"), cli.At("since"))})
 		}),
 	})
-	return c
-}
-
-func providerAdd(e *cli.Env) *cobra.Command {
-	p := &vaultpb.Provider{}
-	req := &vaultpb.TrustAuthorityRequest{Authority: &vaultpb.ForeignAuthority{Provider: p}}
-	var ca string
-	var require []string
-	c := &cobra.Command{
-		Use: "add NAME --issuer URL --audience CLIENT", Short: "Add or replace a provider whose users can log in", Args: cobra.ExactArgs(1),
-		Long: `Let a provider's users log in. They have no permissions until a grant names them, as NAME/IDENTITY or @NAME/GROUP. The node
-that you call first fetches the issuer's keys. Replacing a provider revokes its sessions.
-
-  conclave provider add corp --issuer https://id.example.com --audience conclave --identity-claim email --groups-claim groups --scope email
-
-Write a nested claim with a slash: kubernetes.io/namespace.`,
-		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-			if p.Require, err = cli.SplitPairs("require", require); err != nil {
-				return err
-			}
-			if ca != "" {
-				all, err := readCertificates(ca)
-				if err != nil {
-					return err
-				}
-				for _, one := range all {
-					req.Authority.Certificates = append(req.Authority.Certificates, one.Raw)
-				}
-			}
-			req.Authority.Name, req.RequestId = args[0], e.Flags.RequestID
-			if err = e.Show(c.TrustAuthority(cmd.Context(), req)); err == nil {
-				warnOfThieves(cmd.Context(), e, c, args[0])
-			}
-			return err
-		}),
-	}
-	s := c.Flags()
-	s.StringVar(&p.Issuer, "issuer", "", "the issuer's https `URL`, as it appears in the iss claim")
-	s.StringVar(&p.Audience, "audience", "",
-		"audience that tokens must have; for interactive logins, Conclave's `client` ID at the provider")
-	s.StringVar(&ca, "ca", "", "`file` with the CA certificate of the provider's server (the system's CAs if omitted)")
-	listflag.Var(s, &p.Scopes, "scope", "scope to request in addition to openid; repeatable")
-	s.StringVar(&p.SubjectClaim, "subject-claim", "", "`claim` whose value is never reassigned to another user (sub if omitted)")
-	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` that names the user in grants and logs (sub if omitted)")
-	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` that lists the user's groups")
-	listflag.LinesVar(s, &require, "require", "`claim=value` that every token must have; repeatable")
-	listflag.Var(s, &p.FactorAmr, "factor-amr", "amr values that indicate a second factor (mfa if this flag and --factor-acr are omitted)")
-	listflag.Var(s, &p.FactorAcr, "factor-acr", "acr values that indicate a second factor")
-	s.Var(cli.Period{Into: &req.Authority.MaxLife}, "max-life", "maximum lifetime of a session (8h if omitted)")
-	s.StringVar(&req.Reason, "reason", "", "reason to record in the log")
-	returningFlag(c, req)
-	cli.Required(c, "issuer", "audience")
 	return c
 }
 

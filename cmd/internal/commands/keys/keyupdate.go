@@ -80,7 +80,7 @@ func showUpdated(e *cli.Env, reply *vaultpb.KeyReply, err error) error {
 
 func warnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) {
 	for _, a := range still {
-		who, through, try := a.GetUser(), "as "+a.GetThrough(), "conclave key update "+name+" --remove-user "+a.GetThrough()
+		who, through, try := a.GetUser(), "as "+a.GetThrough(), "conclave key update "+name+" --remove-user "+fsm.Quoted(a.GetThrough())
 		group := strings.HasPrefix(who, "@")
 		switch {
 		case strings.HasPrefix(a.GetThrough(), "administrator/"):
@@ -140,6 +140,10 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 		}
 		users = slices.DeleteFunc(users, u.removes)
 		for _, name := range u.add {
+			if strings.Contains(name, ",") { // the label would list its parts, which are other people
+				return nil, cli.BadArgument(fmt.Sprintf("the label users cannot hold %q, because commas separate its names", name),
+					"conclave grant "+fsm.Quoted(name)+" user "+req.GetName())
+			}
 			if !slices.Contains(users, name) {
 				users = append(users, name)
 			}

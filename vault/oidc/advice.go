@@ -1,0 +1,47 @@
+package oidc
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// advice explains why a session lacks the grants that its holder may expect. It is empty once a grant names the identity itself.
+func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSession, who fsm.Who) []string {
+	if len(s.Access().Of(who))+len(s.Access().GroupsOf(who)) > 0 {
+		return nil
+	}
+	p, called := a.Provider, fsm.Who(a.Name+"/"+open.Name)
+	settings, job := c.projectSettings()
+	switch {
+	case job && (p.SubjectClaim == "sub" || p.IdentityClaim == "sub") && !groupHasGrant(s, a, open):
+		return []string{fmt.Sprintf("no grant names %s. The claim sub of a CI job differs for each branch, tag and environment; "+
+			"to give all of them one identity, add the provider under a new name with: conclave provider add %s", who, settings)}
+	case strings.HasPrefix(string(who), string(called)+"~"):
+		return []string{fmt.Sprintf("you are %s, and grants for %s do not apply to you, because that name belongs to a different value of the "+
+			"claim %s. If both are the same account or job, add the provider under a new name with a --subject-claim that they share",
+			who, called, p.SubjectClaim)}
+	}
+	return nil
+}
+
+// projectSettings recognises the token of a CI job, and returns the flags that make its project the identity.
+func (c claims) projectSettings() (flags string, job bool) {
+	switch subject := c.name("sub"); {
+	case strings.HasPrefix(subject, "repo:") || c["repository"] != nil && c["ref"] != nil:
+		return "--preset github (or --subject-claim repository_id --identity-claim repository)", true
+	case strings.HasPrefix(subject, "project_path:") || c["project_path"] != nil && c["ref"] != nil:
+		return "--preset gitlab (or --subject-claim project_id --identity-claim project_path)", true
+	}
+	return "", false
+}
+
+func groupHasGrant(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSession) bool {
+	for _, group := range open.Session.Groups {
+		if len(s.Access().Of(fsm.Who("@"+a.Name+"/"+group))) > 0 {
+			return true
+		}
+	}
+	return false
+}
