@@ -23,6 +23,11 @@ func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSessi
 			"claim %s. If both are the same account or job, add the provider under a new name with a --subject-claim that they share",
 			who, called, p.SubjectClaim)}
 	}
+	for _, g := range s.Access().Grants() {
+		if !g.Deny && g.Who.Alike(who) && s.Access().Identity(g.Who.Actor(s.ClusterID())) == nil {
+			return []string{fmt.Sprintf("a grant names %s, and does not apply to you: it must have the provider's spelling, %s", g.Who, who)}
+		}
+	}
 	return nil
 }
 

@@ -101,7 +101,7 @@ func TestGroupsAreKeptOrReported(t *testing.T) {
 		if got := session.Session().Groups; !slices.Equal(got, want) || len(got)+len(session.Warnings) != 7 {
 			t.Errorf("level %d: groups %q, warnings %q", level, got, session.Warnings)
 		}
-		s.answers(said{"_claim_names": said{"groups": "src1"}}, "too many")
+		s.answers(said{"_claim_names": said{"groups": "src1"}, "_claim_sources": said{"src1": said{}}}, "too many")
 		s.answers(said{"hasgroups": true}, "too many")
 		s.grant("@sso/OPS", true)
 		s.answers(groups, "a deny names @sso/ops")
@@ -167,6 +167,15 @@ func TestAJobOnASecondBranchIsToldTheSetting(t *testing.T) {
 		if warnings := s.answers(job("dev"), "").Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "--subject-claim repository_id") {
 			t.Errorf("by %s, the second branch is told %q", identity, warnings)
 		}
+	}
+}
+
+func TestAGrantInAnotherCaseIsPointedOut(t *testing.T) {
+	s := newSite(t, 2)
+	s.expect(s.trust(fsm.Provider{}, oidc.Credentials{}), "")
+	s.grant("sso/kim.lee", false)
+	if warnings := s.answers(said{"sub": "Kim.Lee"}, "").Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "spelling") {
+		t.Errorf("warnings: %q", warnings)
 	}
 }
 
