@@ -48,6 +48,9 @@ func TestTheContentsListEveryPageOnce(t *testing.T) {
 func TestLinksLeadSomewhere(t *testing.T) {
 	link, checked := regexp.MustCompile(`\]\(([^):# ]*)(?:#([^)]+))?\)`), 0
 	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+		if path == "../../.cache" { // unpacked Debian packages have Markdown files of their own
+			return fs.SkipDir
+		}
 		if err != nil || filepath.Ext(path) != ".md" {
 			return err
 		}

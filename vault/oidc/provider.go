@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 const (
@@ -152,9 +154,11 @@ func (s *keySet) current(ctx context.Context, again bool) ([]jose.JSONWebKey, er
 func (s *keySet) fetch(ctx context.Context) (keys []jose.JSONWebKey, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout) // others wait for this answer, too
 	defer cancel()
-	found := discovery{Keys: s.address}
-	if s.address == "" {
-		found, err = s.discover(ctx)
+	var found struct {
+		Keys string `json:"jwks_uri"`
+	}
+	if found.Keys = s.address; s.address == "" {
+		err = s.discover(ctx, &found)
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err == nil {
@@ -178,23 +182,21 @@ func (s *keySet) fetch(ctx context.Context) (keys []jose.JSONWebKey, err error) 
 	return keys, nil
 }
 
-// discovery is a provider's metadata (OpenID Connect Discovery §3).
-type discovery struct {
-	Issuer      string   `json:"issuer"`
-	Keys        string   `json:"jwks_uri"`
-	Token       string   `json:"token_endpoint"`
-	Device      string   `json:"device_authorization_endpoint"`
-	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
-}
-
-// discover does not use go-oidc, which cannot send a token.
-func (s *keySet) discover(ctx context.Context) (found discovery, err error) {
-	err = s.get(ctx, strings.TrimSuffix(s.issuer, "/")+"/.well-known/openid-configuration", &found)
-	if err == nil && found.Issuer != s.issuer { // §4.3
-		err = fmt.Errorf("discovery names the issuer %.200q: --issuer must be exactly the iss claim of the tokens, "+
+// discover decodes the provider's metadata (OpenID Connect Discovery §3) into any struct. go-oidc cannot send a token with that request.
+func (s *keySet) discover(ctx context.Context, into any) error {
+	var metadata json.RawMessage
+	if err := s.get(ctx, strings.TrimSuffix(s.issuer, "/")+"/.well-known/openid-configuration", &metadata); err != nil {
+		return err
+	}
+	var found struct{ Issuer string }
+	if err := cmp.Or(json.Unmarshal(metadata, &found), json.Unmarshal(metadata, into)); err != nil {
+		return fmt.Errorf("reading its discovery document: %w", textfile.JSONError(err))
+	}
+	if found.Issuer != s.issuer { // §4.3
+		return fmt.Errorf("discovery names the issuer %.200q: --issuer must be exactly the iss claim of the tokens, "+
 			"and --jwks-url gives another address for the keys", found.Issuer)
 	}
-	return found, err
+	return nil
 }
 
 func (s *keySet) get(ctx context.Context, address string, into any) error {

@@ -59,7 +59,10 @@ type relay struct {
 }
 
 type endpoints struct {
-	discovery
+	Token       string   `json:"token_endpoint"`
+	Device      string   `json:"device_authorization_endpoint"`
+	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
+
 	at    time.Duration
 	style atomic.Int32 // the one that has worked last
 }
@@ -145,12 +148,11 @@ func (s *keySet) send(ctx context.Context, form url.Values, client, secret strin
 	defer cancel()
 	to := s.relay.found.Load()
 	if to == nil || s.now()-to.at > freshKeys {
-		found, err := s.discover(ctx)
-		if err != nil {
+		to = &endpoints{at: s.now()}
+		if err := s.discover(ctx, to); err != nil {
 			return Answer{}, err
 		}
-		to = &endpoints{discovery: found, at: s.now()}
-		if !slices.Contains(found.AuthMethods, "client_secret_post") {
+		if !slices.Contains(to.AuthMethods, "client_secret_post") {
 			to.style.Store(int32(inHeader))
 		}
 		s.relay.found.Store(to)
