@@ -388,7 +388,8 @@ func (c DenyForeign) apply(x *execution) error {
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged
 	told := func(from, to, name string) {
-		x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: to, Reason: c.Reason, Detail: "serial=" + c.Serial + " identity=" + Quoted(name)})
+		detail := "serial=" + c.Serial + " identity=" + Quoted(name)
+		x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: to, Reason: c.Reason, Detail: detail})
 	}
 	if c.Undo {
 		a.Denied, fresh = slices.Delete(slices.Clone(a.Denied), first, first+1), nil

@@ -66,7 +66,9 @@ func TestDifferentNamesAreDifferentIdentities(t *testing.T) {
 }
 
 func TestADenialMatchesAnyCaseInAnyScript(t *testing.T) {
-	for issued, typed := range map[string]string{"Jürgen Groß": "JÜRGEN GROẞ", "οδυσσευς": "ΟΔΥΣΣΕΥΣ", "İpek Işık": "ipek IŞIK", "Иван": "иВАН"} {
+	for issued, typed := range map[string]string{
+		"Jürgen Groß": "JÜRGEN GROẞ", "οδυσσευς": "ΟΔΥΣΣΕΥΣ", "İpek Işık": "ipek IŞIK", "Иван": "иВАН",
+	} {
 		s := levelStages(t)[2]
 		session := s.login(s.opening("1", issued, "a"))
 		s.must(denyOf(fsm.Who("@sso/" + typed)))

@@ -217,7 +217,8 @@ func (c ChangeGroup) apply(x *execution) error {
 		x.emit(Event{Subject: "group/" + c.Name, From: "member", Reason: c.Reason, Detail: "who=" + Quoted(who)})
 	}
 	for _, m := range c.Add {
-		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: "who=" + Quoted(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")})
+		detail := "who=" + Quoted(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")
+		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: detail})
 	}
 	return nil
 }

@@ -66,13 +66,13 @@ func startGlewlwyd(t *testing.T, c *rig.Cluster) glewlwyd {
 		"use-glewlwyd-connection": true, "data-format": object{"groups": object{"multiple": true, "read": true, "write": true}},
 	}})
 	g.call(t, admin, "PUT /mod/user/database/reset", object{})
-	g.call(t, admin, "POST /mod/plugin/", object{"module": "oidc", "name": "oidc", "display_name": "oidc", "enabled": true, "parameters": object{
+	g.call(t, admin, "POST /mod/plugin/", object{"module": "oidc", "name": "oidc", "display_name": "id", "parameters": object{
 		"iss": g.url + "/api/oidc", "jwt-type": "rsa", "jwt-key-size": "256", "jwks-show": true,
 		"key": c.Run(t, "cat id.key"), "cert": c.Run(t, "openssl pkey -in id.key -pubout"),
 		"code-duration": 600, "refresh-token-duration": 600, "access-token-duration": 600, "device-authorization-interval": 1,
 		"auth-type-code-enabled": true, "auth-type-device-enabled": true, "pkce-allowed": true, "email-claim": "mandatory",
 		"claims": []object{{"name": "groups", "user-property": "groups", "type": "string", "mandatory": true}},
-	}})
+	}, "enabled": true})
 	g.register(t, "POST /client/", "code", "device_authorization")
 	g.call(t, admin, "POST /user/", object{
 		"username": "sean", "password": "password", "email": "Sean.O'Brien@example.com", "enabled": true, "scope": []string{"openid"},

@@ -29,7 +29,7 @@ func (s loginsServer) GetProvider(ctx context.Context, r *vaultpb.GetProviderReq
 // RelayLogin implements vaultpb.LoginsServer.
 func (s loginsServer) RelayLogin(ctx context.Context, r *vaultpb.RelayLoginRequest) (*vaultpb.RelayLoginReply, error) {
 	answer, err := s.vault.Logins.Relay(ctx, r.GetProvider(), r.GetForm())
-	return &vaultpb.RelayLoginReply{Answer: answer.JSON, Refused: answer.Refused}, err
+	return &vaultpb.RelayLoginReply{Answer: answer.JSON, Refused: answer.Refused, Index: s.vault.Control.State().Applied()}, err
 }
 
 // Login implements vaultpb.LoginsServer.

@@ -13178,6 +13178,7 @@ type RelayLoginReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answer        string                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`    // the provider's JSON object, without access and refresh tokens
 	Refused       bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // the answer is an error response (RFC 6749, section 5.2)
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13224,6 +13225,13 @@ func (x *RelayLoginReply) GetRefused() bool {
 		return x.Refused
 	}
 	return false
+}
+
+func (x *RelayLoginReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
 }
 
 type GetSelfRequest struct {
@@ -22115,10 +22123,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fredirect_uri\x18\t \x01(\tR\vredirectUri\"C\n" +
 	"\x11RelayLoginRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x12\n" +
-	"\x04form\x18\x02 \x01(\tR\x04form\"C\n" +
+	"\x04form\x18\x02 \x01(\tR\x04form\"Y\n" +
 	"\x0fRelayLoginReply\x12\x16\n" +
 	"\x06answer\x18\x01 \x01(\tR\x06answer\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\bR\arefused\"\x10\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eGetSelfRequest\"\xa3\x03\n" +
 	"\fGetSelfReply\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x129\n" +

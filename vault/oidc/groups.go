@@ -28,7 +28,8 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 		return nil, fmt.Errorf("it lacks the claim %s; %s", claim, r.Message)
 	}
 	if unreadable > 0 {
-		warnings = append(warnings, fmt.Sprintf("your session omits %d of the values of the claim %s, because they are not names", unreadable, claim))
+		const format = "your session omits %d of the values of the claim %s, because they are not names"
+		warnings = append(warnings, fmt.Sprintf(format, unreadable, claim))
 	}
 	omitted := 0
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {

@@ -35,7 +35,8 @@ func TestAPresetNamesWhatIsMissing(t *testing.T) {
 
 func TestFlagsOverrideAPreset(t *testing.T) {
 	perBranch := &vaultpb.Provider{Issuer: "https://gitlab.example", IdentityClaim: "sub"}
-	if err := apply("gitlab", perBranch, "groups-claim"); err != nil || perBranch.GetSubjectClaim() != "sub" || perBranch.GetGroupsClaim() != "" {
+	err := apply("gitlab", perBranch, "groups-claim")
+	if err != nil || perBranch.GetSubjectClaim() != "sub" || perBranch.GetGroupsClaim() != "" {
 		t.Errorf("%v, %v", perBranch, err)
 	}
 	for issuer, want := range map[string][]string{

@@ -105,7 +105,8 @@ func (l leaver) tries(p *process, when string) {
 			if incomplete := strings.HasSuffix(method, "/ExportKey") || strings.HasSuffix(method, "/Decapsulate"); incomplete && status.Code(err) == codes.InvalidArgument {
 				continue // these look first whether the request can be meant
 			}
-			if anybody := strings.HasSuffix(method, "/GetProvider") || strings.HasSuffix(method, "/Login") || strings.HasSuffix(method, "/GetPublished"); anybody && status.Code(err) == codes.NotFound {
+			if anybody := strings.HasSuffix(method, "/GetProvider") || strings.HasSuffix(method, "/Login") ||
+				strings.HasSuffix(method, "/RelayLogin") || strings.HasSuffix(method, "/GetPublished"); anybody && status.Code(err) == codes.NotFound {
 				continue // there is no provider
 			}
 			if status.Code(err) != codes.Unauthenticated {
