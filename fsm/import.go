@@ -16,9 +16,15 @@ type ImportKey struct {
 	ImportKey string    `cbor:"2,keyasint,omitempty"` // its id, "NODE/UUID"; for the lifecycle log
 }
 
-func (c ImportKey) key() KeyName                   { return c.Key.Name }
-func (c ImportKey) concerns(s *State, r *Resource) { c.Key.concerns(s, r) }
-func (c ImportKey) dated() bool                    { return c.Key.dated() }
+func (c ImportKey) key() KeyName { return c.Key.Name }
+func (c ImportKey) dated() bool  { return c.Key.dated() }
+
+// concerns: a caller who imports a CA's key can sign any certificate with their copy, so they need the right to do that here.
+func (c ImportKey) concerns(s *State, r *Resource) {
+	if c.Key.concerns(s, r); c.Key.Issues != "" && s.FeatureLevel() >= importedCALevel {
+		r.Also = append(r.Also, OpIssueCA)
+	}
+}
 
 // apply makes a key of material that was made elsewhere. Whoever made it may still have it, so the first version says for ever that it was
 // imported; a rotation makes versions that no one else has.

@@ -40,8 +40,12 @@ const (
 	maxTerm      = 320 // bytes of one
 )
 
-// check refuses a key that could not do what it is made for, or that somebody could copy.
-func (kind Issues) check(c CreateKey, from origin) error {
+// importedCALevel is the feature level from which the key of a CA can be imported.
+const importedCALevel = 2
+
+// check refuses a key that could not do what it is made for, or that somebody could copy. The exception is an existing CA, whose
+// version is marked as imported.
+func (kind Issues) check(c CreateKey, from origin, level uint32) error {
 	algorithms := []string{"ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096"}
 	switch kind {
 	case "":
@@ -55,7 +59,7 @@ func (kind Issues) check(c CreateKey, from origin) error {
 	if !slices.Contains(algorithms, c.Algorithm) {
 		return invalid("a key for %s cannot issue %s; use one of %s", clip(c.Algorithm), kind, strings.Join(algorithms, ", "))
 	}
-	if from.elsewhere() {
+	if from.elsewhere() && (from.public || kind == IssuesJWT || level < importedCALevel) {
 		return invalid("an issuer's key cannot be imported, because anyone with a copy could issue without a log record; " +
 			"create a new key, and have the old CA certify it (conclave ca create --request)")
 	}
@@ -63,6 +67,31 @@ func (kind Issues) check(c CreateKey, from origin) error {
 		return invalid("an issuer's key cannot be exportable")
 	}
 	return nil
+}
+
+// AdmitsImportedCA is Admits for the import of a CA's key.
+func (s *State) AdmitsImportedCA() Result { return s.Requires(importedCALevel, "importing a CA") }
+
+// AdmitsIssuer runs those checks of a new issuer's later steps that need no key, so that they can be refused before its name is taken.
+// The request id may be empty.
+func (s *State) AdmitsIssuer(url string, id RequestID) Result {
+	if longest := maxTerm + MaxKeyName; validText("the address", url, longest) != nil {
+		return Result{Code: CodeInvalid, Message: fmt.Sprintf("the address must be text of at most %d bytes, without an API token", longest)}
+	}
+	if _, ok := uuidTime(string(id)); id != "" && !ok {
+		return Result{Code: CodeInvalid, Message: fmt.Sprintf("request id %q is not a UUIDv7 in canonical lower-case form", clip(string(id)))}
+	}
+	if len(s.Issuers().All()) >= maxIssuers {
+		return Result{Code: CodeLimit, Message: fmt.Sprintf(tooManyIssuers, maxIssuers)}
+	}
+	return Result{}
+}
+
+const tooManyIssuers = "there are %d issuers, which is the limit: destroy one that is not needed"
+
+// ValidCertificateSize accepts a certificate in DER that the state can hold.
+func ValidCertificateSize(der []byte) error {
+	return validSize("a certificate", der, 1, maxCertificate)
 }
 
 // permits keeps issuing and plain signing apart.
@@ -236,7 +265,7 @@ func (is Issuers) change(x *execution, name KeyName) (Key, Issuer, error) {
 		return k, Issuer{}, refuse(p.Code, "key %s: %s", name, p.Message)
 	}
 	if _, has := is.state.issuers.Get(name); !has && len(is.All()) >= maxIssuers {
-		return k, Issuer{}, refuse(CodeLimit, "there are %d issuers, which is the limit: destroy one that is not needed", maxIssuers)
+		return k, Issuer{}, refuse(CodeLimit, tooManyIssuers, maxIssuers)
 	}
 	return k, *is.Of(name), nil
 }

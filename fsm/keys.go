@@ -124,11 +124,17 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := c.checkDates(x); err != nil {
 		return err
 	}
-	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, from), c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
+	issuing := c.Issues.check(c, from, x.state.FeatureLevel())
+	if err := cmp.Or(validRotation(c.RotateEvery), issuing, c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
 		return err
 	}
 	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
 		return err
+	}
+	if c.Issues != "" && from.elsewhere() { // see ImportKey.concerns
+		if err := x.demand(c.Class, OpIssueCA); err != nil {
+			return err
+		}
 	}
 	if err := x.demandIf(slices.Contains(x.state.Concerned(c).Also, ActionGrant), approveGrant); err != nil {
 		return err

@@ -68,7 +68,7 @@ func isProtocol(pkg string) bool {
 }
 
 // formats are the packages of vault that a protocol may use, because it only parses, verifies and looks up tables with them.
-var formats = []string{"vault/ceremony", "vault/keyops", "vault/oidc", "vault/pki", "vault/proof"}
+var formats = []string{"vault/ceremony", "vault/certname", "vault/keyops", "vault/oidc", "vault/pki", "vault/proof"}
 
 // brokenRule returns the rule that forbids pkg to import to; empty if none does.
 func brokenRule(pkg, to string) string {

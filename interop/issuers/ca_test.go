@@ -203,11 +203,15 @@ func TestZlintAcceptsWhatIsIssued(t *testing.T) {
 			conclave ca template set $A/any machine --allow 'uri:spiffe://example.com/**' --allow ip:10.0.0.0/8 --allow 'dns:*.example.com' --usage server,client
 			conclave ca template set $A/any person --allow 'email:*@example.com' --allow 'cn:*' --usage email,client --set O=Example --set C=DE
 			conclave ca template set $A/any code --allow 'cn:*' --usage code --set O=Example
+			conclave ca template set $A/any logon --allow 'upn:*@example.com' --allow 'uri:urn:uuid:*' --allow 'cn:*' --allow 'subject:OU=*' \
+				--allow 'email:*@example.com' --usage client --set O=Example --set O=Holding --set DC=com --set DC=example
+			conclave ca issue $A/any --template logon --name upn:ada@example.com --name urn:uuid:f81d4fae-7dec-11d0-a765-00a0c91e6bf6 \
+				--name 'cn:Испытательная лаборатория платёжных систем' --name 'subject:OU=परीक्षण विभाग' --name 太郎@example.com --out $A-logon
 			conclave ca issue $A/web --template web --name www.example.com --name '*.shop.example.com' --algorithm $A --out $A-web
 			conclave ca issue $A/any --template machine --name spiffe://example.com/a --name 10.1.2.3 --name cn:a.example.com --algorithm $A --out $A-machine
 			conclave ca issue $A/any --template person --name ada@example.com --name 'cn:Ada Müller' --algorithm $A --out $A-person
 			conclave ca issue $A/any --template code --name 'cn:Example Releases' --algorithm $A --out $A-code`)
-		for _, shape := range []string{"cat $A-machine.crt", "cat $A-person.crt", "cat $A-code.crt", "conclave ca crl $A/any"} {
+		for _, shape := range []string{"cat $A-machine.crt", "cat $A-person.crt", "cat $A-code.crt $A-logon.crt", "conclave ca crl $A/any"} {
 			if found := objections(t, c.Run(t, shape), standards...); len(found) > 0 {
 				t.Errorf("%s, %s: %v", algorithm, shape, found)
 			}

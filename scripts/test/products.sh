@@ -29,7 +29,7 @@ product() {
 }
 
 # What several rows share.
-issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
+issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
 p11='transport/p11/ cmd/internal/commands/ops/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'

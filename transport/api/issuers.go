@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/certname"
 	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -62,11 +63,28 @@ func (s issuersServer) RequestCertificate(ctx context.Context, r *vaultpb.Reques
 // IssueAuthority implements vaultpb.IssuersServer.
 func (s issuersServer) IssueAuthority(ctx context.Context, r *vaultpb.IssueAuthorityRequest) (*vaultpb.IssuedReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuedReply, error) {
-		return issuedReply(s.vault.Issuers.IssueAuthority(ctx, c, fsm.RequestID(r.GetRequestId()), issuer.Authority{
-			Issuer: fsm.KeyName(r.GetName()), Subject: issuer.Subject{CSR: r.GetCsr(), Key: fsm.KeyName(r.GetKey())}, Name: each(r.GetSubject(), labelFromPB),
-			Life: duration(r.GetLife()), PathLength: r.GetPathLength(), Permitted: r.GetPermitted(), Excluded: r.GetExcluded(), Usages: r.GetUsages(), Policies: r.GetPolicies(),
-			URIs: r.GetUris(),
-		}))
+		return issuedReply(s.vault.Issuers.IssueAuthority(ctx, c, fsm.RequestID(r.GetRequestId()), authorityFromPB(r)))
+	})
+}
+
+func authorityFromPB(r *vaultpb.IssueAuthorityRequest) issuer.Authority {
+	return issuer.Authority{
+		Issuer: fsm.KeyName(r.GetName()), Subject: issuer.Subject{CSR: r.GetCsr(), Key: fsm.KeyName(r.GetKey())},
+		Name: each(r.GetSubject(), labelFromPB), Life: duration(r.GetLife()), PathLength: r.GetPathLength(),
+		Permitted: r.GetPermitted(), Excluded: r.GetExcluded(), Usages: r.GetUsages(), Policies: r.GetPolicies(), URIs: r.GetUris(),
+	}
+}
+
+// CheckIssuer implements vaultpb.IssuersServer.
+func (s issuersServer) CheckIssuer(ctx context.Context, r *vaultpb.CheckIssuerRequest) (*vaultpb.CheckIssuerReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.CheckIssuerReply, error) {
+		plan := issuer.Plan{Name: fsm.KeyName(r.GetName()), Issues: fsm.Issues(r.GetIssues()), Class: r.GetClass()}
+		plan.URL, plan.Chain = r.GetUrl(), r.GetChain()
+		if a := r.GetCertificate(); a != nil {
+			plan.Certificate, plan.RequestID = new(authorityFromPB(a)), fsm.RequestID(a.GetRequestId())
+		}
+		index, err := s.vault.Issuers.Check(ctx, c, plan)
+		return &vaultpb.CheckIssuerReply{Index: index}, err
 	})
 }
 
@@ -131,6 +149,7 @@ func (s issuersServer) RevokeIssued(ctx context.Context, r *vaultpb.RevokeIssued
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuedReply, error) {
 		return issuedReply(s.vault.Issuers.Revoke(ctx, c, fsm.RequestID(r.GetRequestId()), issuer.Revocation{
 			Issuer: fsm.KeyName(r.GetName()), Serial: r.GetSerial(), Certificate: r.GetCertificate(), Cause: fsm.Cause(r.GetCause()), Reason: r.GetReason(),
+			ImportedVersion: fsm.Version(r.GetImportedVersion()),
 		}))
 	})
 }
@@ -154,7 +173,8 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	pb.TrustingRules, pb.TrustingProviders = i.TrustedBy()
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
 	for n, c := range i.Chains {
-		pb.Certificates[n].Warning = byVersion[c.Version]
+		v, _ := i.Record.Version(c.Version)
+		pb.Certificates[n].Warning, pb.Certificates[n].Imported = byVersion[c.Version], v.Imported
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }
@@ -169,6 +189,7 @@ func briefIssuerToPB(i issuer.Issuer, warnings []string) *vaultpb.Issuer {
 	signing, _ := issuers.Signing(i.Key)
 	return &vaultpb.Issuer{
 		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warnings: warnings,
+		Imported: i.Imported(),
 	}
 }
 
@@ -176,7 +197,7 @@ func chainToPB(c fsm.Chain) *vaultpb.IssuerCertificate {
 	pb := &vaultpb.IssuerCertificate{Version: uint32(c.Version), NotAfter: stamp(c.NotAfter), Sha256: fmt.Sprintf("%x", sha256.Sum256(c.Certificates[0])), Chain: issuer.ChainPEM(c)}
 	if own, err := x509.ParseCertificate(c.Certificates[0]); err == nil {
 		a := issuer.LimitsOf(own)
-		if pb.Subject, pb.Permitted, pb.Excluded, pb.Usages = own.Subject.String(), a.Permitted, a.Excluded, a.Usages; own.MaxPathLen >= 0 {
+		if pb.Subject, pb.Permitted, pb.Excluded, pb.Usages = certname.Subject(own), a.Permitted, a.Excluded, a.Usages; own.MaxPathLen >= 0 {
 			pb.PathLength = &a.PathLength
 		}
 	}

@@ -107,6 +107,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Issuers_GetIssuer_FullMethodName:          {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Issuers_ListIssuers_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_SetIssuer_FullMethodName:          {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Issuers_CheckIssuer_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_SetTemplate_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_DeleteTemplate_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_RequestCertificate_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},

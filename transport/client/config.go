@@ -39,6 +39,8 @@ type Config struct {
 	CACert []byte
 	// Certificate is the caller's certificate with its private key. A caller needs this or APIToken.
 	Certificate tls.Certificate
+	// KeyPassphraseFile names a file with the passphrase that LoadFiles needs for an encrypted key or a PKCS #12 file. Empty: there is none.
+	KeyPassphraseFile string
 	// APIToken says who calls. Certificate then only proves the key that the token may be bound to.
 	APIToken string `json:"-"`
 	// ClusterID, if set, is the only cluster whose nodes are spoken to. Empty: the cluster that Certificate names, if it does.
@@ -76,6 +78,7 @@ func FromEnv() (*Client, error) {
 	if len(cfg.Addresses) == 0 || os.Getenv("CONCLAVE_CACERT") == "" {
 		return nil, fmt.Errorf("%w: the environment has no CONCLAVE_ADDR (host:port of nodes, separated by commas), or no CONCLAVE_CACERT (a file)", ErrConfig)
 	}
+	cfg.KeyPassphraseFile = os.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE")
 	if err := cfg.LoadFiles(os.Getenv("CONCLAVE_CACERT"), os.Getenv("CONCLAVE_CERT"), os.Getenv("CONCLAVE_KEY")); err != nil {
 		return nil, err
 	}
@@ -99,7 +102,7 @@ func (c Config) String() string { return fmt.Sprintf("client of %v", c.Addresses
 // GoString is String.
 func (c Config) GoString() string { return c.String() }
 
-// LoadFiles fills CACert and Certificate from PEM or DER files. certFile and keyFile may both be empty: then the caller has no
+// LoadFiles fills CACert and Certificate from PEM, DER or PKCS #12 files. certFile and keyFile may both be empty: then the caller has no
 // certificate, and learns from the node that it needs one.
 //
 // A client that was made so reads the files again when its certificate, or a node's, is refused: whoever renews them need not start the program again.
@@ -110,7 +113,7 @@ func (c *Config) LoadFiles(caFile, certFile, keyFile string) error {
 	}
 	c.CACert = ca
 	if certFile != "" || keyFile != "" {
-		if c.Certificate, err = textfile.ReadKeyPair(certFile, keyFile); err != nil {
+		if c.Certificate, err = textfile.ReadKeyPair(certFile, keyFile, c.KeyPassphraseFile); err != nil {
 			return fmt.Errorf("%w: client certificate: %w", ErrConfig, err)
 		}
 	}

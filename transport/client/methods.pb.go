@@ -468,6 +468,12 @@ func (c *Client) SetIssuer(ctx context.Context, in *vaultpb.SetIssuerRequest, op
 	return invoke[vaultpb.IssuerReply](ctx, c, vaultpb.Issuers_SetIssuer_FullMethodName, in, opts)
 }
 
+// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+// a key's name is never reused.
+func (c *Client) CheckIssuer(ctx context.Context, in *vaultpb.CheckIssuerRequest, opts ...grpc.CallOption) (*vaultpb.CheckIssuerReply, error) {
+	return invoke[vaultpb.CheckIssuerReply](ctx, c, vaultpb.Issuers_CheckIssuer_FullMethodName, in, opts)
+}
+
 // SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
 func (c *Client) SetTemplate(ctx context.Context, in *vaultpb.SetTemplateRequest, opts ...grpc.CallOption) (*vaultpb.IssuerReply, error) {
 	return invoke[vaultpb.IssuerReply](ctx, c, vaultpb.Issuers_SetTemplate_FullMethodName, in, opts)

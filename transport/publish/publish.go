@@ -26,7 +26,7 @@ import (
 // Prefix is that of all its paths. Route it by hand: http.ServeMux would take the slashes of a request in base64 for a path to be cleaned.
 const Prefix = "/ca/"
 
-const maxQuery = 8 << 10
+const maxQuery = 32 << 10 // more than the responder takes
 
 var path = regexp.MustCompile(`^` + Prefix + `([A-Za-z0-9][^/]*(?:/[A-Za-z0-9][^/]*)*)/([-.].*)$`)
 
@@ -46,9 +46,18 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		}
 		w.Header().Set("Content-Type", reply.GetContentType())
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		w.Header().Set("Cache-Control", "no-cache") // a proxy must not hide a revocation
-		_, _ = w.Write(reply.GetBody())             // who has hung up hears nothing
+		w.Header().Set("Cache-Control", cacheControl(asked.GetFile()))
+		_, _ = w.Write(reply.GetBody()) // who has hung up hears nothing
 	})
+}
+
+// cacheControl makes a proxy ask again each time, so that it cannot hide a revocation. For OCSP, RFC 5019 §6.2 forbids no-cache and lists
+// these directives, which have the same effect with an age of zero.
+func cacheControl(file string) string {
+	if file == "-/ocsp" {
+		return "max-age=0, public, no-transform, must-revalidate"
+	}
+	return "no-cache"
 }
 
 func read(r *http.Request) (*vaultpb.GetPublishedRequest, error) {

@@ -46,3 +46,12 @@ func FuzzEveryPathCanBeSent(f *testing.F) {
 		}
 	})
 }
+
+func TestNoProxyMayKeepAnAnswer(t *testing.T) {
+	if got := cacheControl("-/ocsp"); !strings.HasPrefix(got, "max-age=0,") || strings.Contains(got, "no-cache") {
+		t.Errorf("RFC 5019 forbids %q", got)
+	}
+	if got := cacheControl("-/1.crl"); got != "no-cache" {
+		t.Errorf("a CRL has %q", got)
+	}
+}

@@ -75,7 +75,11 @@ func TestSignIntermediate(t *testing.T) {
 		`"use_csr_values": true, "format": "pem_bundle", "ttl": "48h0m0s"`:             "CN=mesh,O=In the CSR [spiffe://csr.example] [] 48h1m0s",
 		`"permitted_dns_domains": ["example.com"], "max_path_length": -1, "ttl": "1h"`: "CN=mesh [] [example.com] 1h1m0s",
 	} {
-		got := w.expect(200, `"warnings":null`, "owner", "PUT", "pki/root/root/sign-intermediate", request("mesh")+body+"}")
+		warning := "uri:spiffe://csr.example" // which the certificate does not get
+		if strings.Contains(body, "use_csr_values") {
+			warning = `"warnings":null`
+		}
+		got := w.expect(200, warning, "owner", "PUT", "pki/root/root/sign-intermediate", request("mesh")+body+"}")
 		var path []*x509.Certificate
 		for _, field := range []string{"certificate", "issuing_ca"} {
 			block, _ := pem.Decode(fmt.Append(nil, got[field]))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -76,10 +75,6 @@ func (r authority) intermediateNames(req *vaultpb.IssueAuthorityRequest, csr *x5
 		req.Subject, req.Uris, common = nil, nil, csr.Subject.CommonName
 		for _, u := range csr.URIs {
 			req.Uris = append(req.Uris, u.String())
-		}
-		if len(csr.DNSNames)+len(csr.IPAddresses)+len(csr.EmailAddresses) > 0 {
-			r.warn("the alternative names of a CA certificate are URIs only, so it does not have the csr's %.200s",
-				fmt.Sprint(csr.DNSNames, csr.IPAddresses, csr.EmailAddresses))
 		}
 	}
 	if common == "" {

@@ -12,6 +12,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,8 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/certname"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // order is what issue and sign have in common.
@@ -45,10 +48,14 @@ func (r authority) form() form {
 }
 
 // order reads the parameters. The names in a request count beside them.
-func (r authority) order(csr *x509.CertificateRequest) order {
+func (r authority) order(csr certname.Requested) order {
+	commons := csr.CommonNames()
+	if given := r.text("common_name"); given != "" || len(commons) == 0 {
+		commons = []string{given}
+	}
 	o := order{
 		IssueX509Request: &vaultpb.IssueX509Request{RequestId: newID(), Name: r.name, Template: r.role(), Shorten: true},
-		common:           cmp.Or(r.text("common_name"), csr.Subject.CommonName), onlyCommon: r.flag("exclude_cn_from_sans"),
+		common:           commons[len(commons)-1], onlyCommon: r.flag("exclude_cn_from_sans"),
 		form: r.form(),
 	}
 	add := func(prefix string, values ...string) {
@@ -58,14 +65,9 @@ func (r authority) order(csr *x509.CertificateRequest) order {
 			}
 		}
 	}
-	hosts, addresses, uris := slices.Concat(r.texts("alt_names"), csr.DNSNames, csr.EmailAddresses), r.texts("ip_sans"), r.texts("uri_sans")
-	for _, ip := range csr.IPAddresses {
-		addresses = append(addresses, ip.String())
-	}
-	for _, u := range csr.URIs {
-		uris = append(uris, u.String())
-	}
-	if len(hosts)+len(addresses)+len(uris) > maxNames {
+	hosts, addresses, uris := r.texts("alt_names"), r.texts("ip_sans"), r.texts("uri_sans")
+	others, users := r.texts("other_sans"), r.texts("user_ids")
+	if len(hosts)+len(addresses)+len(uris)+len(others)+len(users)+len(commons)+len(csr.Alternatives) > maxNames {
 		r.refuse("there are more than %d names", maxNames)
 		return o
 	}
@@ -78,18 +80,30 @@ func (r authority) order(csr *x509.CertificateRequest) order {
 	}
 	add("ip:", addresses...)
 	add("uri:", uris...)
-	add("cn:", o.common)
+	for _, other := range others {
+		parts := otherSAN.FindStringSubmatch(other)
+		if parts == nil {
+			r.refuse("other_sans must be written as OID;UTF8:VALUE, not as %.80q", other)
+			return o
+		}
+		add("", certname.Other(parts[1], parts[2]))
+	}
+	add("", csr.Alternatives...)
+	add("subject:UID=", users...)
+	add("cn:", commons...)
 	if ttl := r.period("ttl"); ttl > 0 {
 		o.Life = durationpb.New(ttl)
 	}
-	switch asked := csr.Subject.CommonName; {
-	case len(o.GetNames()) == 0:
-		r.refuse("give a common_name, or alt_names, ip_sans or uri_sans")
-	case asked != "" && asked != o.common:
+	if len(o.GetNames()) == 0 {
+		r.refuse("give a common_name, or alt_names, ip_sans, uri_sans or other_sans")
+	}
+	if asked := csr.CommonNames(); len(asked) > 0 && !slices.Equal(asked, commons) {
 		r.warn("the certificate has the parameter common_name as its common name, and not that in the csr")
 	}
 	return o
 }
+
+var otherSAN = regexp.MustCompile(`^([0-9.]+);(?i:UTF-?8):(.+)$`)
 
 // maxNames bounds the work on a stranger's request. The cluster's own limit is lower.
 const maxNames = 1000
@@ -122,7 +136,7 @@ func (r authority) csr() (*x509.CertificateRequest, error) {
 	}
 	csr, err := x509.ParseCertificateRequest(blocks[0].Bytes)
 	if err != nil {
-		return nil, invalid("csr is not a certificate signing request; create one with: openssl req -new")
+		return nil, invalid("csr is not a certificate signing request (%.300v); create one with: openssl req -new", textfile.RequestError(err))
 	}
 	return csr, nil
 }
@@ -135,7 +149,11 @@ func (r authority) signRequest(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := r.order(csr)
+	names, err := certname.InRequest(csr)
+	if err != nil {
+		return nil, invalid("csr cannot be read: %v", err)
+	}
+	o := r.order(names)
 	if err := r.check(ctx, o); err != nil {
 		return nil, err
 	}
@@ -146,7 +164,7 @@ func (r authority) issue(ctx context.Context) (any, error) {
 	if r.values["common_name"] == nil && r.engineAt(ctx, r.name) == engines["ssh"] {
 		return sshEngine(r).issue(ctx)
 	}
-	o, keyType, keyFormat := r.order(&x509.CertificateRequest{}), cmp.Or(r.text("key_type"), "ec"), r.text("private_key_format")
+	o, keyType, keyFormat := r.order(certname.Requested{}), cmp.Or(r.text("key_type"), "ec"), r.text("private_key_format")
 	generate := r.generator(keyType, int(r.number("key_bits")))
 	if !slices.Contains([]string{"", "der", "pem", "pkcs8"}, keyFormat) {
 		r.refuse("private_key_format must be der, pem or pkcs8")
@@ -263,15 +281,25 @@ func (r authority) issueLeaf(ctx context.Context, o order, csr []byte, private *
 		return nil, err
 	}
 	issued := reply.GetIssued()
-	if life := issued.GetNotAfter().AsTime().Sub(issued.GetIssuedAt().AsTime()); reply.GetWarning() != "" {
+	if reply.GetWarning() != "" {
 		r.warn("%s", reply.GetWarning())
-	} else if ttl := o.GetLife().AsDuration(); ttl > life+time.Minute { // the log's stamp is a little later than the signature
+	}
+	life, ttl := issued.GetNotAfter().AsTime().Sub(issued.GetIssuedAt().AsTime()), o.GetLife().AsDuration()
+	if ttl > life+time.Minute && !endsWithCA(reply) { // the log's stamp is a little later than the signature
 		r.warn("TTL %q is longer than permitted maxTTL %q, so maxTTL is being used", ttl, life.Round(time.Minute))
 	}
 	if o.onlyCommon && !o.among(o.GetNames()) && o.among(issued.GetNames()) {
 		r.warn("exclude_cn_from_sans: the template allows this common name only as an alternative name, so it is one")
 	}
 	return o.certify(reply, private)
+}
+
+// endsWithCA reports whether a certificate expires together with one in its chain. The cluster warns of that itself.
+func endsWithCA(reply *vaultpb.IssuedReply) bool {
+	return slices.ContainsFunc(blocksOf(reply.GetChain()), func(block *pem.Block) bool {
+		c, err := x509.ParseCertificate(block.Bytes)
+		return err == nil && c.NotAfter.Equal(reply.GetIssued().GetNotAfter().AsTime())
+	})
 }
 
 // certify writes a new certificate as Vault's answer.

@@ -264,8 +264,15 @@ func (r authority) readRole(ctx context.Context) (any, error) {
 		"ttl": t.GetLife().GetSeconds(), "max_ttl": t.GetMaxLife().GetSeconds(), "policy_identifiers": append([]string{}, t.GetPolicies()...),
 		"key_type": "any", "key_bits": 0, "require_cn": false, "use_csr_sans": true, "generate_lease": false, "no_store": false, "issuer_ref": "default",
 	}
+	fields := map[string]string{
+		"O": "organization", "OU": "ou", "C": "country", "ST": "province", "L": "locality",
+		"street": "street_address", "postalCode": "postal_code",
+	}
 	for _, part := range t.GetFixed() {
-		role[map[string]string{"O": "organization", "OU": "ou", "C": "country", "ST": "province", "L": "locality"}[part.GetName()]] = []string{part.GetValue()}
+		if field, has := fields[part.GetName()]; has {
+			values, _ := role[field].([]string)
+			role[field] = append(values, part.GetValue())
+		}
 	}
 	return role, err
 }

@@ -4061,6 +4061,7 @@ const (
 	Issuers_GetIssuer_FullMethodName          = "/conclave.vault.v1.Issuers/GetIssuer"
 	Issuers_ListIssuers_FullMethodName        = "/conclave.vault.v1.Issuers/ListIssuers"
 	Issuers_SetIssuer_FullMethodName          = "/conclave.vault.v1.Issuers/SetIssuer"
+	Issuers_CheckIssuer_FullMethodName        = "/conclave.vault.v1.Issuers/CheckIssuer"
 	Issuers_SetTemplate_FullMethodName        = "/conclave.vault.v1.Issuers/SetTemplate"
 	Issuers_DeleteTemplate_FullMethodName     = "/conclave.vault.v1.Issuers/DeleteTemplate"
 	Issuers_RequestCertificate_FullMethodName = "/conclave.vault.v1.Issuers/RequestCertificate"
@@ -4086,6 +4087,9 @@ type IssuersClient interface {
 	ListIssuers(ctx context.Context, in *ListIssuersRequest, opts ...grpc.CallOption) (*ListIssuersReply, error)
 	// SetIssuer installs an issuer's certificate, or sets the URL at which the issuer is published.
 	SetIssuer(ctx context.Context, in *SetIssuerRequest, opts ...grpc.CallOption) (*IssuerReply, error)
+	// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+	// a key's name is never reused.
+	CheckIssuer(ctx context.Context, in *CheckIssuerRequest, opts ...grpc.CallOption) (*CheckIssuerReply, error)
 	// SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
 	SetTemplate(ctx context.Context, in *SetTemplateRequest, opts ...grpc.CallOption) (*IssuerReply, error)
 	// DeleteTemplate deletes a template. Anything already issued from it stays valid.
@@ -4145,6 +4149,16 @@ func (c *issuersClient) SetIssuer(ctx context.Context, in *SetIssuerRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(IssuerReply)
 	err := c.cc.Invoke(ctx, Issuers_SetIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *issuersClient) CheckIssuer(ctx context.Context, in *CheckIssuerRequest, opts ...grpc.CallOption) (*CheckIssuerReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckIssuerReply)
+	err := c.cc.Invoke(ctx, Issuers_CheckIssuer_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -4273,6 +4287,9 @@ type IssuersServer interface {
 	ListIssuers(context.Context, *ListIssuersRequest) (*ListIssuersReply, error)
 	// SetIssuer installs an issuer's certificate, or sets the URL at which the issuer is published.
 	SetIssuer(context.Context, *SetIssuerRequest) (*IssuerReply, error)
+	// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+	// a key's name is never reused.
+	CheckIssuer(context.Context, *CheckIssuerRequest) (*CheckIssuerReply, error)
 	// SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
 	SetTemplate(context.Context, *SetTemplateRequest) (*IssuerReply, error)
 	// DeleteTemplate deletes a template. Anything already issued from it stays valid.
@@ -4316,6 +4333,9 @@ func (UnimplementedIssuersServer) ListIssuers(context.Context, *ListIssuersReque
 }
 func (UnimplementedIssuersServer) SetIssuer(context.Context, *SetIssuerRequest) (*IssuerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetIssuer not implemented")
+}
+func (UnimplementedIssuersServer) CheckIssuer(context.Context, *CheckIssuerRequest) (*CheckIssuerReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckIssuer not implemented")
 }
 func (UnimplementedIssuersServer) SetTemplate(context.Context, *SetTemplateRequest) (*IssuerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTemplate not implemented")
@@ -4421,6 +4441,24 @@ func _Issuers_SetIssuer_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(IssuersServer).SetIssuer(ctx, req.(*SetIssuerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Issuers_CheckIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckIssuerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(IssuersServer).CheckIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Issuers_CheckIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(IssuersServer).CheckIssuer(ctx, req.(*CheckIssuerRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4641,6 +4679,10 @@ var Issuers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetIssuer",
 			Handler:    _Issuers_SetIssuer_Handler,
+		},
+		{
+			MethodName: "CheckIssuer",
+			Handler:    _Issuers_CheckIssuer_Handler,
 		},
 		{
 			MethodName: "SetTemplate",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/certpath"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -49,11 +50,11 @@ func Overlap(a, b fsm.ForeignAuthority) bool {
 func related(first, second []byte) bool {
 	a, errA := x509.ParseCertificate(first)
 	b, errB := x509.ParseCertificate(second)
-	return errA == nil && errB == nil && (bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) || a.CheckSignatureFrom(b) == nil || b.CheckSignatureFrom(a) == nil)
+	return errA == nil && errB == nil && (bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) ||
+		certpath.SignedBy(a, b) == nil || certpath.SignedBy(b, a) == nil)
 }
 
-func roots(a fsm.ForeignAuthority) (*x509.CertPool, error) {
-	pool := x509.NewCertPool()
+func roots(a fsm.ForeignAuthority) (all []*x509.Certificate, _ error) {
 	for _, der := range a.Certificates {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
@@ -62,9 +63,9 @@ func roots(a fsm.ForeignAuthority) (*x509.CertPool, error) {
 		if !c.BasicConstraintsValid || !c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageCertSign == 0 {
 			return nil, fmt.Errorf("the certificate of %q may not sign certificates: give the CA's own certificate", c.Subject)
 		}
-		pool.AddCert(c)
+		all = append(all, c)
 	}
-	return pool, nil
+	return all, nil
 }
 
 // Path leads from a client's certificate to one of the rule's.
@@ -116,11 +117,7 @@ func verify(a fsm.ForeignAuthority, chain []*x509.Certificate, now time.Time) (p
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errUnsigned, err)
 	}
-	between := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		between.AddCert(c)
-	}
-	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: trusted, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	chains, err := certpath.Verify(chain, trusted, now, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errUnsigned, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/pem"
 	"errors"
@@ -18,8 +19,10 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/certname"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Lives of authorities that do not say.
@@ -86,15 +89,15 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 	}
 	own, root := all[0], all[len(all)-1]
 	at := slices.IndexFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return bytes.Equal(v.PublicKey, own.RawSubjectPublicKeyInfo) })
-	const signs = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	switch {
 	case len(all) > fsm.MaxChain:
 		return nil, invalid("a chain may have at most %d certificates", fsm.MaxChain)
 	case at < 0:
 		return nil, invalid("the first certificate (%s) does not match any version of key %s; "+
 			"put the CA's own certificate first, and the root last", own.Subject, i.Key)
-	case !own.IsCA || own.KeyUsage&signs != signs || len(own.SubjectKeyId) == 0:
-		return nil, invalid("the certificate is not a CA certificate: it needs CA:TRUE, keyCertSign, cRLSign and a subject key identifier")
+	case lacks(own, i.Record.Versions[at].Imported) != "":
+		return nil, invalid("the certificate is not a CA certificate that can sign certificates and CRLs: it needs %s",
+			lacks(own, i.Record.Versions[at].Imported))
 	case !bytes.Equal(root.RawIssuer, root.RawSubject):
 		return nil, invalid("the chain ends with %s, which is not a root; add the certificate of %s", root.Subject, root.Issuer)
 	}
@@ -112,6 +115,9 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 		}
 	}
 	for _, c := range all {
+		if err := fsm.ValidCertificateSize(c.Raw); err != nil {
+			return nil, invalid("%w", err)
+		}
 		chain.Certificates, chain.NotAfter = append(chain.Certificates, c.Raw), min(chain.NotAfter, fsm.TimeOf(c.NotAfter))
 		if c.NotBefore.After(begins) {
 			begins = c.NotBefore
@@ -128,25 +134,60 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 	return chain, nil
 }
 
+// lacks lists what a CA's certificate needs and does not have. An existing CA cannot easily get another certificate, so an imported one may
+// lack the two extensions that verifiers do without, and that openssl req -x509 has not always written.
+func lacks(c *x509.Certificate, imported bool) string {
+	var all []string
+	unlimited := imported && c.KeyUsage == 0
+	for _, need := range []struct {
+		what string
+		has  bool
+	}{
+		{"CA:TRUE", c.IsCA},
+		{"keyCertSign", unlimited || c.KeyUsage&x509.KeyUsageCertSign != 0},
+		{"cRLSign", unlimited || c.KeyUsage&x509.KeyUsageCRLSign != 0},
+		{"a subject key identifier", imported || len(c.SubjectKeyId) > 0},
+	} {
+		if !need.has {
+			all = append(all, need.what)
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
 // Request is a request for a certificate (PKCS #10, in PEM) for the primary version of an issuer's key.
 func (k *Keeper) Request(ctx context.Context, c policy.Principal, name fsm.KeyName, subject []fsm.Label) (csr string, index uint64, err error) {
 	i, err := k.find(ctx, c, fsm.OpIssueCA, name, "", func(i Issuer) error { return i.must(fsm.IssuesX509) })
 	if err != nil {
 		return "", 0, err
 	}
-	dn, err := subjectOf(subject)
-	if err != nil || dn.CommonName == "" {
-		return "", 0, invalid("%w", cmp.Or(err, errNameless))
+	dn, err := caSubject(subject)
+	if err != nil {
+		return "", 0, invalid("%w", err)
 	}
-	key, err := k.signer(ctx, i, guard.Request{Caller: c, Op: fsm.OpIssueCA, Name: name, Version: i.Record.Primary, Input: &guard.Input{Context: map[string]string{"request": dn.String()}}})
+	shown, err := subjectText(dn)
 	if err != nil {
 		return "", 0, err
 	}
-	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: dn}, key)
+	input := &guard.Input{Context: map[string]string{"request": shown}}
+	key, err := k.signer(ctx, i, guard.Request{Caller: c, Op: fsm.OpIssueCA, Name: name, Version: i.Record.Primary, Input: input})
+	if err != nil {
+		return "", 0, err
+	}
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{RawSubject: dn}, key)
 	if err != nil {
 		return "", 0, key.failed(err)
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), i.State.Applied(), nil
+}
+
+// subjectText is a subject as approvers see it.
+func subjectText(der []byte) (string, error) {
+	var name pkix.RDNSequence
+	if _, err := asn1.Unmarshal(der, &name); err != nil {
+		return "", invalid("the subject cannot be read: %w", textfile.DERError(err))
+	}
+	return name.String(), nil
 }
 
 var errNameless = errors.New("a CA needs a common name, such as CN=Example Root")
@@ -231,19 +272,28 @@ func (a Authority) draft(request *x509.CertificateRequest) (*x509.Certificate, e
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature, PermittedDNSDomainsCritical: true,
 	}
 	var badSubject, badUsage, badPolicy error
-	if c.Subject, badSubject = subjectOf(a.Name); len(a.Name) == 0 {
-		c.Subject, c.RawSubject = request.Subject, request.RawSubject
+	if c.RawSubject, badSubject = caSubject(a.Name); len(a.Name) == 0 {
+		c.RawSubject, badSubject = request.RawSubject, nil
 	}
-	if _, err := normalText(c.Subject.CommonName); err != nil {
-		return nil, cmp.Or(badSubject, errNameless)
+	if badSubject != nil {
+		return nil, badSubject
+	}
+	subject, _ := certname.Decode(c.RawSubject) // one that cannot be read has no common name
+	common := certname.Requested{Subject: slices.Concat(subject...)}.CommonNames()
+	if len(common) == 0 {
+		return nil, errNameless
+	}
+	c.Subject.CommonName = common[len(common)-1]
+	if _, err := certname.Normal("cn", c.Subject.CommonName); err != nil {
+		return nil, err
 	}
 	if a.PathLength > fsm.MaxChain-1 || len(a.Permitted)+len(a.Excluded)+len(a.Policies) > fsm.MaxNames {
 		return nil, fmt.Errorf("a CA may have at most %d levels of CAs below it, and %d name constraints and policies",
 			fsm.MaxChain-1, fsm.MaxNames)
 	}
 	for _, text := range a.URIs {
-		normal, err := normalURI(text)
-		u, _ := url.Parse(normal) // normalURI has parsed it
+		normal, err := certname.URI(text)
+		u, _ := url.Parse(normal) // certname.URI has parsed it
 		if err != nil || len(a.URIs) > fsm.MaxNames {
 			return nil, cmp.Or(err, fmt.Errorf("a CA certificate has at most %d URIs", fsm.MaxNames))
 		}
@@ -251,7 +301,7 @@ func (a Authority) draft(request *x509.CertificateRequest) (*x509.Certificate, e
 	}
 	c.ExtKeyUsage, badUsage = usagesOf(a.Usages)
 	c.Policies, badPolicy = policiesOf(a.Policies)
-	err := cmp.Or(badSubject, badUsage, badPolicy, permittedBy(c).add(a.Permitted), excludedBy(c).add(a.Excluded))
+	err := cmp.Or(badUsage, badPolicy, permittedBy(c).add(a.Permitted), excludedBy(c).add(a.Excluded))
 	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 { // RFC 5280 leaves a kind that is not named free, which nobody expects of addresses
 		c.ExcludedIPRanges = []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
 	}
@@ -271,12 +321,63 @@ func (a Authority) installable(s *fsm.State) error {
 	return nil
 }
 
+// signingIssuer finds an issuer with which the caller may sign a CA certificate.
+func (k *Keeper) signingIssuer(ctx context.Context, c policy.Principal, name fsm.KeyName) (Issuer, error) {
+	i, err := k.find(ctx, c, fsm.OpIssueCA, name, "", func(i Issuer) error { return i.must(fsm.IssuesX509) })
+	if err != nil {
+		return i, err
+	}
+	return k.Get(ctx, c, name) // a rotation or a new key must be seen
+}
+
+// prepare returns the certificate that is to be signed, the authority that signs it, and its lifetime.
+func (a Authority) prepare(i Issuer, request *x509.CertificateRequest, now time.Time) (*x509.Certificate, authority, time.Duration, error) {
+	life, by := cmp.Or(a.Life, rootLife), authority{version: i.Record.Primary}
+	next, err := a.draft(request)
+	if err != nil {
+		return nil, by, 0, invalid("%w", err)
+	}
+	if a.Key != a.Issuer {
+		if by, err = i.authority(now); err != nil {
+			return nil, by, 0, err
+		}
+		life = cmp.Or(a.Life, intermediateLife)
+	}
+	if life < time.Minute || life > fsm.MaxAuthorityLife {
+		return nil, by, 0, invalid("a CA certificate must last from a minute to 30 years, not %s", life)
+	}
+	for above, parent := range by.chain {
+		if parent.MaxPathLen >= 0 && int(a.PathLength)+above+1 > parent.MaxPathLen {
+			return nil, by, 0, invalid("%s allows %d levels of CAs below it, and this would make %d",
+				parent.Subject, parent.MaxPathLen, int(a.PathLength)+above+1)
+		}
+	}
+	if a.Key != "" && len(by.chain) >= fsm.MaxChain {
+		return nil, by, 0, invalid("a chain may have at most %d certificates, and that of %s has as many already", fsm.MaxChain, i.Key)
+	}
+	next.NotBefore, next.NotAfter = now.Add(-backdate), now.Add(life)
+	return next, by, life, nil
+}
+
+// omitted are the names of a request that a CA's certificate does not get.
+func (a Authority) omitted(request certname.Requested) (all []string) {
+	given, _ := subjectOf(a.Name) // draft has checked it
+	for _, attribute := range request.Subject {
+		if len(a.Name) > 0 && !slices.Contains(given, attribute) {
+			all = append(all, attribute.String())
+		}
+	}
+	for _, name := range request.Alternatives {
+		if uri, is := strings.CutPrefix(name, "uri:"); !is || !slices.Contains(a.URIs, uri) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
 // IssueAuthority signs the certificate of an authority. If the subject's key is the issuer's own, that is a root.
 func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.RequestID, a Authority) (Certificate, error) {
-	i, err := k.find(ctx, c, fsm.OpIssueCA, a.Issuer, "", func(i Issuer) error { return i.must(fsm.IssuesX509) })
-	if err == nil { // a rotation or a new key must be seen
-		i, err = k.Get(ctx, c, a.Issuer)
-	}
+	i, err := k.signingIssuer(ctx, c, a.Issuer)
 	if err != nil {
 		return Certificate{}, err
 	}
@@ -287,39 +388,28 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	if err := a.installable(i.State); err != nil {
 		return Certificate{}, err
 	}
-	next, err := a.draft(request)
+	inRequest, err := requested(request)
 	if err != nil {
-		return Certificate{}, invalid("%w", err)
+		return Certificate{}, err
 	}
-	now, life, by := k.now(ctx), cmp.Or(a.Life, rootLife), authority{version: i.Record.Primary}
-	if a.Key != a.Issuer {
-		if by, err = i.authority(now); err != nil {
-			return Certificate{}, err
-		}
-		life = cmp.Or(a.Life, intermediateLife)
+	now := k.now(ctx)
+	next, by, life, err := a.prepare(i, request, now)
+	if err != nil {
+		return Certificate{}, err
 	}
-	if life < time.Minute || life > fsm.MaxAuthorityLife {
-		return Certificate{}, invalid("a CA certificate must last from a minute to 30 years, not %s", life)
-	}
-	for above, parent := range by.chain {
-		if parent.MaxPathLen >= 0 && int(a.PathLength)+above+1 > parent.MaxPathLen {
-			return Certificate{}, invalid("%s allows %d levels of CAs below it, and this would make %d",
-				parent.Subject, parent.MaxPathLen, int(a.PathLength)+above+1)
-		}
-	}
-	next.NotBefore, next.NotAfter = now.Add(-backdate), now.Add(life)
-	name := next.Subject.ToRDNSequence()
-	if next.RawSubject != nil { // of a request, which may have parts that the parser leaves out
-		if _, err := asn1.Unmarshal(next.RawSubject, &name); err != nil {
-			return Certificate{}, invalid("the subject of the request: %w", err)
-		}
+	subject, err := subjectText(next.RawSubject)
+	if err != nil {
+		return Certificate{}, err
 	}
 	shown := map[string]string{ // to approvers
-		"subject": name.String(), "life": life.String(), "path_length": fmt.Sprint(a.PathLength),
+		"subject": subject, "life": life.String(), "path_length": fmt.Sprint(a.PathLength),
 		"permitted": strings.Join(a.Permitted, " "), "excluded": strings.Join(a.Excluded, " "), "usages": strings.Join(a.Usages, " "), "policies": strings.Join(a.Policies, " "),
 	}
 	if len(a.URIs) > 0 {
 		shown["uris"] = strings.Join(a.URIs, " ")
+	}
+	if certified := i.State.KeyRecord(a.Key); certified != nil && certified.PrimaryVersion().Imported {
+		shown["key"] = "imported: a copy may exist outside the cluster"
 	}
 	draft := fsm.Issued{Key: i.Key, Version: by.version, Names: []string{"cn:" + next.Subject.CommonName}}
 	done, err := k.record(ctx, c, id, a, draft, func(draft *fsm.Issued) error {
@@ -330,5 +420,6 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	if done.Warning = by.warning(now.Add(life)); a.Key == a.Issuer {
 		done.Chain = ""
 	}
+	done.Warning = sentence(done.Warning, omission(a.omitted(inRequest), "a CA gets only the subject and the URIs that were given for it"))
 	return done, err
 }

@@ -3,12 +3,14 @@ package issuer
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -99,7 +101,7 @@ func (k *Keeper) Certificates(ctx context.Context, c policy.Principal, name fsm.
 	}
 	now := fsm.TimeOf(k.now(ctx))
 	part := strings.ToLower(f.Named)
-	address, _ := normalIP(strings.TrimPrefix(part, "ip:"))
+	address, _ := certname.IP(strings.TrimPrefix(part, "ip:"))
 	named := func(n string) bool { return strings.Contains(strings.ToLower(n), part) || n == "ip:"+address }
 	for one := range i.State.Issuers().IssuedBy(name, after) {
 		if one.NotAfter.Before(now) || f.Revoked && !one.Revoked() || f.EndsWithin != 0 && one.NotAfter.After(now.Add(f.EndsWithin)) ||
@@ -120,6 +122,8 @@ type Revocation struct {
 	Serial, Certificate string
 	Cause               fsm.Cause // empty: unspecified
 	Reason              string
+	// ImportedVersion, if not 0, issued the certificate with that serial number before it was imported. It then needs no record.
+	ImportedVersion fsm.Version
 }
 
 // target is the certificate that is meant.
@@ -131,10 +135,27 @@ func (r Revocation) target(i Issuer) (fsm.Issued, error) {
 		return read(i, r.Certificate)
 	}
 	found, err := i.certificate(r.Serial)
-	if err != nil {
+	if err != nil && r.ImportedVersion != 0 {
+		return i.unrecorded(r.ImportedVersion, hexSerial(r.Serial))
+	} else if err != nil {
 		return fsm.Issued{}, err
 	}
 	return *found.Issued, nil
+}
+
+// unrecorded stands for a certificate that a version issued before its import. Its expiry is unknown, so it counts as that of the CA.
+func (i Issuer) unrecorded(version fsm.Version, serial string) (fsm.Issued, error) {
+	v, _ := i.Record.Version(version)
+	chain, has := i.Chain(version)
+	if !has || !v.Imported {
+		return fsm.Issued{}, invalid("version %d of %s is not an imported X.509 CA, so the cluster has a record of all that it issued",
+			version, i.Key)
+	}
+	if serial == "" || strings.Trim(serial, "0123456789abcdef") != "" {
+		return fsm.Issued{}, invalid("a serial number must be positive, and in hexadecimal")
+	}
+	// Its public key is unknown too. The stand-in equals that of no other certificate, so a key compromise revokes only this one.
+	return fsm.Issued{Key: i.Key, Version: version, Serial: serial, NotAfter: chain.NotAfter, Subject: sha256.Sum256([]byte(serial))}, nil
 }
 
 // Revoke returns when every node says that the certificate is revoked. It needs no master. Whoever asked for a certificate can revoke it; others need the right.

@@ -153,13 +153,9 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 func (k *Keeper) Set(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, address *string, chain string) (Issuer, error) {
 	cmd := fsm.SetIssuer{Key: name, URL: address}
 	_, err := k.find(ctx, c, fsm.ActionOf(cmd), name, "", func(i Issuer) (err error) {
-		if address != nil && *address != "" {
-			u, err := url.Parse(*address)
-			if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || *address != u.Scheme+"://"+u.Host+strings.TrimSuffix(u.EscapedPath(), "/") || !isASCII(*address) {
-				return invalid("%.80q is not a valid address; write one like http://pki.example.com/ca/%s, without a trailing slash", *address, name)
-			}
-			if i.Record.Issues != fsm.IssuesX509 && u.Scheme != "https" {
-				return invalid("the documents that %s publishes are not signed, so its address must begin with https://", name)
+		if address != nil {
+			if err := i.checkAddress(*address); err != nil {
+				return err
 			}
 		}
 		if chain != "" {
@@ -171,6 +167,27 @@ func (k *Keeper) Set(ctx context.Context, c policy.Principal, id fsm.RequestID, 
 		return Issuer{}, err
 	}
 	return k.change(ctx, c, id, name, cmd)
+}
+
+// checkAddress accepts an empty one, which is none.
+func (i Issuer) checkAddress(address string) error {
+	if address == "" {
+		return nil
+	}
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !isASCII(address) ||
+		address != u.Scheme+"://"+u.Host+strings.TrimSuffix(u.EscapedPath(), "/") {
+		return invalid("%.80q is not a valid address; write one like http://pki.example.com/ca/%s, without a trailing slash", address, i.Key)
+	}
+	if i.Record.Issues != fsm.IssuesX509 && u.Scheme != "https" {
+		return invalid("the documents that %s publishes are not signed, so its address must begin with https://", i.Key)
+	}
+	return nil
+}
+
+// Imported reports whether a version of the key was imported.
+func (i Issuer) Imported() bool {
+	return slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return v.Imported })
 }
 
 // SetTemplate makes a template, or replaces it.
@@ -186,6 +203,12 @@ func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.Req
 	t.MaxLife = cmp.Or(t.MaxLife, t.Life)
 	if err := f.template(t); err != nil {
 		return Issuer{}, invalid("template %.64s: %w", t.Name, err)
+	}
+	if i.Record.Issues == fsm.IssuesX509 && newerNames(t) {
+		const what = "a template with a repeated or uncommon subject attribute, or a pattern for upn:, subject:, dn:, rid: or other:,"
+		if err := k.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(2, what) }); err != nil {
+			return Issuer{}, err
+		}
 	}
 	return k.change(ctx, c, id, name, fsm.SetTemplate{Key: name, Template: t})
 }

@@ -100,7 +100,8 @@ func FuzzRequestsAndChains(f *testing.F) {
 	f.Add(der)
 	f.Fuzz(func(t *testing.T, der []byte) {
 		if r, err := readCSR(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))); err == nil {
-			_, _ = normalNames(requested(r), x509Names...)
+			found, _ := requested(r)
+			_, _ = normalNames(found.Alternatives, x509Names...)
 		}
 		i := Issuer{Issuer: &fsm.Issuer{}, Record: &fsm.Key{Issues: fsm.IssuesX509}}
 		if _, err := i.readChain(certificatePEM(der)); err == nil {

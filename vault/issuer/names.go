@@ -1,15 +1,17 @@
 package issuer
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -24,27 +26,35 @@ type nameKind struct {
 }
 
 var nameKinds = map[string]nameKind{
-	"dns":   {normalDNS, "."},
-	"ip":    {normalIP, ""},
-	"email": {normalEmail, "@"},
-	"uri":   {normalURI, "/"},
-	"cn":    {normalText, ""},
-	"user":  {normalAccount, ""},
-	"host":  {normalHost, "."},
-	"sub":   {normalClaim, "/"},
-	"aud":   {normalClaim, "/"},
+	"dns":     {certname.DNS, "."},
+	"ip":      {certname.IP, ""},
+	"email":   {ofKind("email"), "@"},
+	"uri":     {certname.URI, "/?#"},
+	"cn":      {ofKind("cn"), ""},
+	"upn":     {ofKind("upn"), "@"},
+	"subject": {ofKind("subject"), ""},
+	"dn":      {ofKind("dn"), ","},
+	"rid":     {ofKind("rid"), "."},
+	"other":   {ofKind("other"), ""},
+	"user":    {normalAccount, ""},
+	"host":    {normalHost, "."},
+	"sub":     {normalClaim, "/"},
+	"aud":     {normalClaim, "/"},
 }
 
-// maxCommonName is RFC 5280's ub-common-name, and that of an organisation.
-const maxCommonName = 64
+func ofKind(kind string) func(string) (string, error) {
+	return func(value string) (string, error) { return certname.Normal(kind, value) }
+}
 
 var (
-	dnsName     = regexp.MustCompile(`^(\*\.)?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	mailbox     = regexp.MustCompile(`^[A-Za-z0-9_+-]+(\.[A-Za-z0-9_+-]+)*$`)
-	uriPath     = regexp.MustCompile(`^(/[A-Za-z0-9_~:@-][A-Za-z0-9._~:@-]*)*$`)
-	plainText   = regexp.MustCompile(`^[\pL\pN\pP\pS]+( [\pL\pN\pP\pS]+)*$`)
 	placeholder = regexp.MustCompile(`\{[a-z0-9-]+\}`)
-	inHost      = regexp.MustCompile(`^email:.*@|://[^/]*$`) // the beginning of a pattern, up to a place in a host's name
+	// These match the beginning of a pattern, up to a place in a host's name, in a URI's authority, in its scheme, or in a URI like a URN.
+	inHost      = regexp.MustCompile(`^(email|upn):.*@|://[^/]*$`)
+	inAuthority = regexp.MustCompile(`^uri:[^:]*://[^/?#]*$`)
+	inScheme    = regexp.MustCompile(`^uri:[^:]*$`)
+	inOpaque    = regexp.MustCompile(`^uri:[^:]*:($|[^/])`)
+	// typed matches the part of a pattern that says of which attribute or otherName it is.
+	typed       = regexp.MustCompile(`^(subject:[^=*{]+=|other:[0-9.]+;)`)
 	patternPart = regexp.MustCompile(`\*\*|\*|\{[a-z0-9-]+\}|[^*{}]+|.`)
 )
 
@@ -52,52 +62,11 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
-func normalDNS(value string) (string, error) {
-	if lower := strings.ToLower(value); isASCII(value) && len(value) <= 253 && dnsName.MatchString(lower) {
-		return lower, nil
-	}
-	return "", fmt.Errorf("%.80q is not a valid host name; write international names in their xn-- form", value)
-}
-
 func normalHost(value string) (string, error) {
 	if strings.HasPrefix(value, "*") {
 		return "", fmt.Errorf("%.80q is not the name of a single host", value)
 	}
-	return normalDNS(value)
-}
-
-func normalIP(value string) (string, error) {
-	a, err := netip.ParseAddr(value)
-	if err != nil || a.Zone() != "" {
-		return "", fmt.Errorf("%.80q is not an IP address", value)
-	}
-	return a.Unmap().String(), nil
-}
-
-func normalEmail(value string) (string, error) {
-	local, domain, _ := strings.Cut(value, "@")
-	domain, err := normalHost(domain)
-	if err != nil || len(local) > 64 || !mailbox.MatchString(local) {
-		return "", fmt.Errorf("%.80q is not an email address", value)
-	}
-	return local + "@" + domain, nil
-}
-
-// normalURI takes nothing that two programs could read differently: no user, port, query, escape or "..".
-func normalURI(value string) (string, error) {
-	if u, err := url.Parse(value); err == nil && uriPath.MatchString(u.Path) && value == u.Scheme+"://"+u.Host+u.Path {
-		if host, err := normalHost(u.Host); err == nil && host == u.Host {
-			return value, nil
-		}
-	}
-	return "", fmt.Errorf("%.80q is not a URI like spiffe://example.com/ns/shop, with scheme and host in lower case", value)
-}
-
-func normalText(value string) (string, error) {
-	if len(value) > maxCommonName || !plainText.MatchString(value) {
-		return "", fmt.Errorf("%.80q is not a valid name: use 1 to %d bytes of letters, digits, symbols and single spaces", value, maxCommonName)
-	}
-	return value, nil
+	return certname.DNS(value)
 }
 
 // normalNames sorts names of some kinds, in their one form.
@@ -133,24 +102,50 @@ func checkPatterns(patterns []string, kinds ...string) error {
 			}
 			continue
 		}
-		if scheme, rest, _ := strings.Cut(value, "://"); kind == "uri" && strings.Contains(scheme+strings.Split(rest, "/")[0], "**") {
+		if before, _, wide := strings.Cut(pattern, "**"); wide && (inScheme.MatchString(before) || inAuthority.MatchString(before)) {
 			return fmt.Errorf("%.80q: in a URI, ** is allowed only in the path, because it would otherwise match any host", pattern)
+		}
+		if (kind == "subject" || kind == "other") && !typed.MatchString(pattern) {
+			return fmt.Errorf("%.80q does not name its type; write it like subject:OU=* or other:1.3.6.1.5.2.2;*", pattern)
 		}
 		if value != "" && placeholder.FindString(value) == value {
 			continue
 		}
-		sample := patternPart.ReplaceAllStringFunc(value, func(part string) string {
-			if part[0] == '*' || len(part) > 1 && part[0] == '{' {
-				return "x"
-			}
-			return part
-		})
-		if normal, err := nameKinds[kind].normal(sample); err != nil || normal != sample || strings.ContainsAny(sample, "{}") {
-			return fmt.Errorf("no name can match the pattern %.80q; write hosts in lower case, and use *, ** or {user} for the variable parts",
-				pattern)
+		if err := matchable(kind, value); err != nil {
+			return fmt.Errorf("no name can match the pattern %.80q: %w", pattern, err)
 		}
 	}
 	return nil
+}
+
+// fillers stand for the variable parts of a pattern: a word, a number, a country, an address, an object identifier, an otherName's value,
+// and an attribute.
+var fillers = []string{"x", "1", "XX", "x@x", "1.1", "UTF8:x", "CN=x"}
+
+// matchable looks for a normal name that fits a pattern, and returns what is wrong with the first that it tries.
+func matchable(kind, pattern string) (first error) {
+	for _, filler := range fillers {
+		sample := patternPart.ReplaceAllStringFunc(pattern, func(part string) string {
+			if part[0] == '*' || len(part) > 1 && part[0] == '{' {
+				return filler
+			}
+			return part
+		})
+		if kind == "dn" {
+			sample = strings.ReplaceAll(","+sample, ",C="+filler, ",C=XX")[1:]
+		}
+		normal, err := nameKinds[kind].normal(sample)
+		switch {
+		case strings.ContainsAny(sample, "{}"):
+			return errors.New("use *, ** or {user} for the variable parts")
+		case err == nil && normal != sample:
+			err = fmt.Errorf("names are compared in their normal form, with hosts in lower case, such as %.80q", normal)
+		case err == nil && (filler != "x@x" || pattern == "**"): // a single * never matches an @
+			return nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
 }
 
 // placeOf is the placeholder of a caller, without its braces, and the name that fills it.
@@ -195,11 +190,21 @@ func fits(pattern, name string, who fsm.Who) bool {
 		return err == nil && network.Contains(netip.MustParseAddr(value))
 	}
 	role, own := placeOf(who)
+	if kind == "upn" {
+		pattern, value, own = lowerDomain(pattern), lowerDomain(value), lowerDomain(own)
+	}
 	expr, before := "^", kind+":"
 	for _, part := range patternPart.FindAllString(pattern, -1) {
 		separators := nameKinds[kind].separators
-		if inHost.MatchString(before) {
+		switch {
+		case inAuthority.MatchString(before):
+			separators += ".:@"
+		case inHost.MatchString(before):
 			separators += "."
+		case inScheme.MatchString(before):
+			separators += ":"
+		case inOpaque.MatchString(before) && part[0] == '{': // in urn:a:{user}:*, the user b:c must not get the names of b
+			separators += ":@"
 		}
 		switch before += part; {
 		case part == "**" || part == "*" && separators == "":
@@ -216,6 +221,14 @@ func fits(pattern, name string, who fsm.Who) bool {
 	}
 	matches, err := regexp.MatchString(expr+"$", value)
 	return err == nil && matches
+}
+
+// lowerDomain lowers what follows the @ of a user principal name, where Active Directory's tools often write capitals.
+func lowerDomain(upn string) string {
+	if user, domain, has := strings.Cut(upn, "@"); has {
+		return user + "@" + certname.LowerASCII(domain)
+	}
+	return upn
 }
 
 func (j job) allows(name string) bool {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // maxSSHLine bounds a public key or a certificate as files have it.
@@ -91,7 +92,11 @@ func permissionsOf(t fsm.Template) (ssh.Permissions, error) {
 
 // readSSHLine parses exactly one line. The library would skip those that it cannot read.
 func readSSHLine(text string) (ssh.PublicKey, error) {
-	if text = strings.TrimSpace(text); len(text) <= maxSSHLine && !strings.ContainsAny(text, "\r\n") {
+	line, err := textfile.OpenSSHLine([]byte(text))
+	if err != nil {
+		return nil, invalid("%w", err)
+	}
+	if text = strings.TrimSpace(string(line)); len(text) <= maxSSHLine && !strings.ContainsAny(text, "\r\n") {
 		if key, _, options, _, err := ssh.ParseAuthorizedKey([]byte(text)); err == nil && len(options) == 0 {
 			return key, nil
 		}

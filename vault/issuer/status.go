@@ -1,14 +1,12 @@
 package issuer
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
-	_ "crypto/sha1" // by which most clients of OCSP name the authority (RFC 5019 §2.1.1); nothing is signed with it
+	"crypto/sha256"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/asn1"
 	"errors"
 	"fmt"
 	"math/big"
@@ -30,10 +28,12 @@ const (
 	crlLife  = 7 * 24 * time.Hour
 	ocspLife = 24 * time.Hour
 
-	maxOCSPRequest = 4 << 10
 	// keptAnswers and keptLists bound the caches; signaturesEachSecond bounds what strangers make one node's HSM do.
 	keptAnswers, keptLists = 20_000, 4096
 	signaturesEachSecond   = 100
+	// Anyone can ask about endless combinations of certificates. So answers about several have a cache and a rate of their own, and
+	// cannot crowd out the others.
+	keptBatches, batchesEachSecond = 512, 25
 )
 
 // signedAnswer is a list or an answer, with all that it says in short. So none is given that is out of date.
@@ -42,21 +42,34 @@ type signedAnswer struct {
 	der  []byte
 }
 
-// signedAnswers remembers the latest list of each version, and the latest answer about each certificate.
+// answerCache keeps signed answers, and limits the rate at which new ones are signed.
+type answerCache struct {
+	*lru.Cache[string, signedAnswer]
+	pace *rate.Limiter
+}
+
+func newAnswerCache(size int, eachSecond rate.Limit) answerCache {
+	cache, _ := lru.New[string, signedAnswer](size) // it refuses only a size below 1
+	return answerCache{cache, rate.NewLimiter(eachSecond, signaturesEachSecond)}
+}
+
+// signedAnswers remembers the latest list of each version, and the latest answer to each OCSP request.
 type signedAnswers struct {
-	answers, lists *lru.Cache[string, signedAnswer]
-	signing        singleflight.Group
-	pace           *rate.Limiter
+	answers, batches, lists answerCache
+	signing                 singleflight.Group
 }
 
 func newSignedAnswers() *signedAnswers {
-	answers, _ := lru.New[string, signedAnswer](keptAnswers) // it refuses only a size below 1
-	lists, _ := lru.New[string, signedAnswer](keptLists)
-	return &signedAnswers{answers: answers, lists: lists, pace: rate.NewLimiter(signaturesEachSecond, signaturesEachSecond)}
+	return &signedAnswers{
+		answers: newAnswerCache(keptAnswers, signaturesEachSecond), batches: newAnswerCache(keptBatches, batchesEachSecond),
+		lists: newAnswerCache(keptLists, rate.Inf),
+	}
 }
 
 // signStatus returns what is remembered, or has a version of the key sign it, in this node's name.
-func (k *Keeper) signStatus(ctx context.Context, i Issuer, v fsm.Version, cache *lru.Cache[string, signedAnswer], about, says string, sign func(crypto.Signer) ([]byte, error)) ([]byte, error) {
+func (k *Keeper) signStatus(
+	ctx context.Context, i Issuer, v fsm.Version, cache answerCache, about, says string, sign func(crypto.Signer) ([]byte, error),
+) ([]byte, error) {
 	version, _ := i.Record.Version(v)
 	if !i.State.Permit(fsm.OpSignStatus, i.Record, version, "").Allowed { // strangers hear no reason, and make no record of a refusal
 		return nil, fmt.Errorf("%w: version %d of %s currently signs nothing", guard.ErrNotFound, v, i.Key)
@@ -70,7 +83,7 @@ func (k *Keeper) signStatus(ctx context.Context, i Issuer, v fsm.Version, cache 
 	}
 	for {
 		signed, err, _ := k.signed.signing.Do(id+" "+says, func() (any, error) {
-			if cache == k.signed.answers && !k.signed.pace.Allow() {
+			if !cache.pace.Allow() {
 				return ocsp.TryLaterErrorResponse, nil
 			}
 			key, err := k.signer(ctx, i, guard.Request{Caller: k.plane.Self(i.State), Op: fsm.OpSignStatus, Name: i.Key, Version: v})
@@ -118,60 +131,17 @@ func (k *Keeper) revocationList(ctx context.Context, i Issuer, chain fsm.Chain) 
 				list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: c.RevokedAt.Time(), ReasonCode: c.Cause.Code()})
 			}
 		}
-		return x509.CreateRevocationList(rand.Reader, list, by.chain[0], key)
+		return x509.CreateRevocationList(rand.Reader, list, asCRLIssuer(by.chain[0]), key)
 	})
 }
 
-// answerOCSP answers for the first certificate of a request, as RFC 5019 has it: without a nonce, and with an unsigned refusal for what is not known. So nobody
-// has a key sign bytes of his choice, and nothing that was never issued is "good".
-func (k *Keeper) answerOCSP(ctx context.Context, i Issuer, query []byte) ([]byte, error) {
-	if len(query) > maxOCSPRequest {
-		return ocsp.MalformedRequestErrorResponse, nil
+// asCRLIssuer supplies two extensions that crypto/x509 demands, and that an imported CA may lack.
+func asCRLIssuer(ca *x509.Certificate) *x509.Certificate {
+	complete := *ca
+	complete.KeyUsage = cmp.Or(ca.KeyUsage, x509.KeyUsageCRLSign)
+	if len(ca.SubjectKeyId) == 0 {
+		id := sha256.Sum256(keyBits(ca)) // RFC 7093 §2, method 1
+		complete.SubjectKeyId = id[:20]
 	}
-	r, err := ocsp.ParseRequest(query)
-	if err != nil {
-		return ocsp.MalformedRequestErrorResponse, nil
-	}
-	var c *fsm.Issued
-	err = k.settled(ctx, i.Key, func(s *fsm.State) error { // it may have been issued a moment ago, through another node
-		if c = s.Issuers().Issued(i.Key, r.SerialNumber.Text(16)); c == nil {
-			return guard.ErrNotFound
-		}
-		return nil
-	})
-	if errors.Is(err, guard.ErrNotFound) {
-		return ocsp.UnauthorizedErrorResponse, nil
-	} else if err != nil {
-		return nil, err
-	}
-	chain, has := i.Chain(c.Version)
-	by, err := parseChain(chain)
-	if !has || err != nil || !asksAbout(r, by.chain[0]) {
-		return ocsp.UnauthorizedErrorResponse, nil
-	}
-	at := thisUpdate(k.now(ctx), max(c.At.Add(-backdate), c.RevokedAt))
-	answer := ocsp.Response{Status: ocsp.Good, SerialNumber: r.SerialNumber, IssuerHash: r.HashAlgorithm, ThisUpdate: at, NextUpdate: at.Add(ocspLife)}
-	if c.Revoked() {
-		answer.Status, answer.RevokedAt, answer.RevocationReason = ocsp.Revoked, c.RevokedAt.Time(), c.Cause.Code()
-	}
-	return k.signStatus(ctx, i, c.Version, k.signed.answers, fmt.Sprint(c.Serial, " ", r.HashAlgorithm), fmt.Sprint(c.Cause, " ", at.Unix()), func(key crypto.Signer) ([]byte, error) {
-		return ocsp.CreateResponse(by.chain[0], by.chain[0], answer, key)
-	})
-}
-
-// asksAbout reports whether a request names an authority, by the hashes of its name and key.
-func asksAbout(r *ocsp.Request, ca *x509.Certificate) bool {
-	var spki struct {
-		Algorithm pkix.AlgorithmIdentifier
-		Key       asn1.BitString
-	}
-	if _, err := asn1.Unmarshal(ca.RawSubjectPublicKeyInfo, &spki); err != nil || !r.HashAlgorithm.Available() {
-		return false
-	}
-	sum := func(data []byte) []byte {
-		h := r.HashAlgorithm.New()
-		h.Write(data)
-		return h.Sum(nil)
-	}
-	return bytes.Equal(r.IssuerNameHash, sum(ca.RawSubject)) && bytes.Equal(r.IssuerKeyHash, sum(spki.Key.RightAlign()))
+	return &complete
 }

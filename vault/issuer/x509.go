@@ -10,19 +10,17 @@ import (
 	"crypto/rsa"
 	"crypto/sha256"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"math/big"
-	"net"
-	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/certname"
+	"github.com/conclave-vault/conclave/vault/certpath"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -34,7 +32,7 @@ const (
 	minRSA, maxRSA = 2048, 8192
 )
 
-var x509Names = []string{"dns", "ip", "email", "uri", "cn"}
+var x509Names = certname.Kinds
 
 var usages = map[string]x509.ExtKeyUsage{
 	"server": x509.ExtKeyUsageServerAuth, "client": x509.ExtKeyUsageClientAuth, "code": x509.ExtKeyUsageCodeSigning, "email": x509.ExtKeyUsageEmailProtection,
@@ -51,28 +49,6 @@ func usagesOf(names []string) (all []x509.ExtKeyUsage, err error) {
 	return all, nil
 }
 
-var country = regexp.MustCompile(`^[A-Z]{2}$`)
-
-// subjectOf reads the parts of a distinguished name.
-func subjectOf(parts []fsm.Label) (n pkix.Name, err error) {
-	lists := map[string]*[]string{"O": &n.Organization, "OU": &n.OrganizationalUnit, "C": &n.Country, "ST": &n.Province, "L": &n.Locality}
-	for _, p := range parts {
-		switch _, err := normalText(p.Value); {
-		case err != nil:
-			return n, err
-		case p.Name == "C" && !country.MatchString(p.Value):
-			return n, fmt.Errorf("%q is not a country code; write two capital letters, such as DE", p.Value)
-		case p.Name == "CN" && n.CommonName == "":
-			n.CommonName = p.Value
-		case lists[p.Name] != nil && *lists[p.Name] == nil:
-			*lists[p.Name] = []string{p.Value}
-		default:
-			return n, fmt.Errorf("%.40q: a subject may have CN, O, OU, C, ST and L, each once", p.Name)
-		}
-	}
-	return n, nil
-}
-
 func policiesOf(texts []string) (all []x509.OID, err error) {
 	for _, text := range slices.Compact(slices.Sorted(slices.Values(texts))) {
 		oid, err := x509.ParseOID(text)
@@ -84,23 +60,26 @@ func policiesOf(texts []string) (all []x509.OID, err error) {
 	return all, nil
 }
 
-// blank is a certificate with what its template fixes.
+// blank is a certificate with what its template fixes, except for the subject.
 func blank(t fsm.Template) (*x509.Certificate, error) {
-	subject, badSubject := subjectOf(t.Fixed)
 	extended, badUsage := usagesOf(t.Usages)
 	policies, badPolicy := policiesOf(t.Policies)
-	return &x509.Certificate{Subject: subject, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: extended, Policies: policies, BasicConstraintsValid: true}, errors.Join(badSubject, badUsage, badPolicy)
+	c := &x509.Certificate{KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: extended, Policies: policies, BasicConstraintsValid: true}
+	return c, errors.Join(badUsage, badPolicy)
 }
 
 func checkX509Template(t fsm.Template) error {
-	c, err := blank(t)
-	switch {
+	fixed, badSubject := subjectOf(t.Fixed)
+	_, err := blank(t)
+	switch err = errors.Join(badSubject, err); {
 	case err != nil:
 		return err
 	case len(t.Usages) == 0: // verifiers would take the certificate for anything
 		return errors.New("it needs a usage: server, client, code or email")
-	case c.Subject.CommonName != "":
+	case hasAttribute(fixed, certname.CommonName):
 		return errors.New("the common name cannot be a fixed value: allow it as a name, cn:NAME")
+	case hasAttribute(fixed, certname.EmailAddress):
+		return errors.New("an email address cannot be a fixed value: allow it as a name, email:ADDRESS")
 	case slices.Contains(t.Usages, "server") && len(valuesOf(t.Names, "cn")) > 0:
 		return errors.New("old programs treat a server's common name as a host name, so it cannot have its own pattern: allow dns: " +
 			"names, one of which can be the common name")
@@ -150,12 +129,18 @@ func readCSR(text string) (*x509.CertificateRequest, error) {
 	}
 	r, err := x509.ParseCertificateRequest(blocks[0].Bytes)
 	if err != nil {
-		return nil, invalid("the certificate request cannot be read: %w", textfile.DERError(err))
+		return nil, invalid("the certificate request cannot be read: %w", textfile.RequestError(err))
+	}
+	if certpath.IsPSSKey(r.RawSubjectPublicKeyInfo) {
+		return nil, invalid("the request's key is restricted to RSA-PSS, and such keys are not certified; use a plain RSA key, which can " +
+			"also sign with PSS")
 	}
 	if err := strong(r.PublicKey); err != nil {
 		return nil, err
 	}
-	if err := r.CheckSignature(); err != nil {
+	if err := certpath.CheckRequest(r); errors.Is(err, certpath.ErrUnchecked) {
+		return nil, invalid("the request: %w", err)
+	} else if err != nil {
 		return nil, invalid("the request is not signed by its own key: %w", err)
 	}
 	return r, nil
@@ -179,49 +164,6 @@ func strong(public crypto.PublicKey) error {
 		"the exponent 65537", minRSA, maxRSA)
 }
 
-// requested are the names in a request.
-func requested(r *x509.CertificateRequest) (names []string) {
-	add := func(kind string, values ...string) {
-		for _, v := range values {
-			names = append(names, kind+":"+v)
-		}
-	}
-	add("dns", r.DNSNames...)
-	add("email", r.EmailAddresses...)
-	for _, ip := range r.IPAddresses {
-		add("ip", ip.String())
-	}
-	for _, u := range r.URIs {
-		add("uri", u.String())
-	}
-	if r.Subject.CommonName != "" {
-		add("cn", r.Subject.CommonName)
-	}
-	return names
-}
-
-// x509Names returns the names that the template allows, and the common name. One that no cn: pattern allows must be another name of the certificate, or becomes one:
-// many programs ask with nothing but CN=HOST.
-func (j job) x509Names(asked []string) (names []string, common string, err error) {
-	if names, err = normalNames(asked, x509Names...); err != nil {
-		return nil, "", err
-	}
-	switch given := valuesOf(names, "cn"); {
-	case len(given) > 1:
-		return nil, "", invalid("a certificate can have only one common name")
-	case len(given) == 1:
-		common = given[0]
-	}
-	for _, kind := range []string{"dns", "ip", "email"} {
-		if value, err := nameKinds[kind].normal(common); err == nil && !j.allows("cn:"+common) {
-			names = append(slices.DeleteFunc(names, func(n string) bool { return n == "cn:"+common }), kind+":"+value)
-			names, common = slices.Compact(slices.Sorted(slices.Values(names))), value
-			break
-		}
-	}
-	return names, common, j.checkNames(names)
-}
-
 // IssueX509 signs a certificate by a template. Without names the order has those of the subject's request.
 func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.RequestID, o Order, sub Subject) (Certificate, error) {
 	j, err := k.begin(ctx, c, fsm.IssuesX509, o)
@@ -232,11 +174,11 @@ func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.Reque
 	if err != nil {
 		return Certificate{}, err
 	}
-	asked := o.Names
-	if len(asked) == 0 {
-		asked = requested(request)
+	inRequest, err := requested(request)
+	if err != nil {
+		return Certificate{}, err
 	}
-	names, common, err := j.x509Names(asked)
+	named, err := j.naming(o.Names, inRequest)
 	if err != nil {
 		return Certificate{}, err
 	}
@@ -248,14 +190,10 @@ func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.Reque
 	if err != nil {
 		return Certificate{}, err
 	}
-	next.Subject.CommonName, next.DNSNames, next.EmailAddresses = common, valuesOf(names, "dns"), valuesOf(names, "email")
-	for _, ip := range valuesOf(names, "ip") {
-		next.IPAddresses = append(next.IPAddresses, net.ParseIP(ip))
+	if err := named.apply(next); err != nil {
+		return Certificate{}, err
 	}
-	for _, uri := range valuesOf(names, "uri") {
-		u, _ := url.Parse(uri) // it is normal
-		next.URIs = append(next.URIs, u)
-	}
+	names := named.names
 	if _, is := request.PublicKey.(*rsa.PublicKey); is && (slices.Contains(j.template.Usages, "server") || slices.Contains(j.template.Usages, "email")) {
 		next.KeyUsage |= x509.KeyUsageKeyEncipherment
 	}
@@ -268,6 +206,11 @@ func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.Reque
 		done.Warning = fmt.Sprintf("the certificate's lifetime is shorter than its template specifies, because class %s allows %s",
 			j.Record.Class, j.life)
 	}
+	why := "template " + j.template.Name + " has no pattern for them"
+	if len(o.Names) > 0 {
+		why = "other names were given, or " + why
+	}
+	done.Warning = sentence(done.Warning, omission(named.omitted, why))
 	return done, err
 }
 
@@ -301,29 +244,45 @@ func (k *Keeper) certify(ctx context.Context, i Issuer, by authority, next *x509
 	if err != nil {
 		return err
 	}
+	signed, err := by.sign(next, parent, key, key.failed)
+	if err != nil {
+		return err
+	}
+	draft.Serial, draft.NotAfter, draft.Certificate = signed.SerialNumber.Text(16), fsm.TimeOf(signed.NotAfter), signed.Raw
+	return nil
+}
+
+// sign makes a certificate, and verifies it under the authority's chain. failed explains an error of the key.
+func (a authority) sign(next, parent *x509.Certificate, key crypto.Signer, failed func(error) error) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, next, parent, next.PublicKey, key)
 	if err != nil {
-		return key.failed(err)
+		return nil, failed(err)
+	}
+	if err := fsm.ValidCertificateSize(der); err != nil {
+		return nil, invalid("%w", err)
 	}
 	signed, err := x509.ParseCertificate(der)
-	if err == nil && len(by.chain) > 0 {
-		err = verifyChain(append([]*x509.Certificate{signed}, by.chain...), next.NotBefore.Add(backdate))
-	}
 	if err != nil {
-		return invalid("the CA's own certificate does not allow this certificate, so nothing was issued: %w", err)
+		return nil, invalid("verifiers could not read this certificate, so nothing was issued: %w", err)
 	}
-	draft.Serial, draft.NotAfter, draft.Certificate = signed.SerialNumber.Text(16), fsm.TimeOf(signed.NotAfter), der
-	return nil
+	if len(a.chain) > 0 {
+		if err := verifyChain(append([]*x509.Certificate{signed}, a.chain...), next.NotBefore.Add(backdate)); err != nil {
+			return nil, invalid("the CA's own certificate does not allow this certificate, so nothing was issued: %w", err)
+		}
+	}
+	return signed, nil
 }
 
 // verifyChain is what a verifier would say who trusts the last certificate: of signatures, dates, path lengths, name constraints and every usage of the first.
 func verifyChain(chain []*x509.Certificate, at time.Time) error {
-	opts := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), CurrentTime: at}
-	opts.Roots.AddCert(chain[len(chain)-1])
 	for n, c := range chain[1:] {
-		opts.Intermediates.AddCert(c)
-		if err := chain[n].CheckSignatureFrom(c); err != nil || !bytes.Equal(chain[n].RawIssuer, c.RawSubject) {
+		if !bytes.Equal(chain[n].RawIssuer, c.RawSubject) {
 			return fmt.Errorf("%s is not signed by the next certificate, %s", chain[n].Subject, c.Subject)
+		}
+		if err := certpath.SignedBy(chain[n], c); errors.Is(err, certpath.ErrUnchecked) || errors.Is(err, certpath.ErrWeak) {
+			return fmt.Errorf("%s: %w", chain[n].Subject, err)
+		} else if err != nil {
+			return fmt.Errorf("%s is not signed by the next certificate, %s: %w", chain[n].Subject, c.Subject, err)
 		}
 	}
 	wanted := chain[0].ExtKeyUsage
@@ -331,8 +290,7 @@ func verifyChain(chain []*x509.Certificate, at time.Time) error {
 		wanted = []x509.ExtKeyUsage{x509.ExtKeyUsageAny}
 	}
 	for _, usage := range wanted {
-		opts.KeyUsages = []x509.ExtKeyUsage{usage}
-		if _, err := chain[0].Verify(opts); err != nil {
+		if _, err := certpath.Verify(chain[:max(len(chain)-1, 1)], chain[len(chain)-1:], at, usage); err != nil {
 			return err
 		}
 	}
@@ -359,6 +317,9 @@ func readPEM(text string) (all []*x509.Certificate, err error) {
 	blocks, err := readBlocks(text)
 	if err != nil {
 		return nil, err
+	}
+	if blocks, err = textfile.WithoutPKCS7(blocks); err != nil {
+		return nil, invalid("%w", err)
 	}
 	for _, block := range blocks {
 		if block.Type != "CERTIFICATE" {
@@ -391,7 +352,7 @@ func readX509(i Issuer, text string) (fsm.Issued, error) {
 	}
 	c := all[0]
 	for _, chain := range i.Chains {
-		if by, err := parseChain(chain); err == nil && c.CheckSignatureFrom(by.chain[0]) == nil {
+		if by, err := parseChain(chain); err == nil && certpath.EverSignedBy(c.Raw, c.SignatureAlgorithm, by.chain[0]) == nil {
 			return fsm.Issued{Key: i.Key, Version: chain.Version, Serial: c.SerialNumber.Text(16), NotAfter: fsm.TimeOf(c.NotAfter), Subject: sha256.Sum256(c.RawSubjectPublicKeyInfo)}, nil
 		}
 	}

@@ -39,6 +39,15 @@ func DERError(err error) error {
 	return err
 }
 
+// RequestError is DERError for an error of x509.ParseCertificateRequest. It also explains a name that is not ASCII.
+func RequestError(err error) error {
+	if err != nil && strings.HasPrefix(err.Error(), "x509: SAN ") && strings.HasSuffix(err.Error(), " is malformed") {
+		return fmt.Errorf("%w: RFC 5280 allows only ASCII there. Write a host name in its xn-- form, percent-encode a URI, and put an "+
+			"international email address into an otherName of the type SmtpUTF8Mailbox", err)
+	}
+	return DERError(err)
+}
+
 // Request returns the DER of the one certificate request in a file, PEM or DER. It does not check the signature.
 func Request(file []byte) ([]byte, error) {
 	blocks, err := PEM(file)
@@ -65,4 +74,11 @@ func isRequest(der []byte) bool {
 
 func isASN1(err error) bool {
 	return errors.As(err, new(asn1.StructuralError)) || errors.As(err, new(asn1.SyntaxError))
+}
+
+// isSequence reports whether der is exactly one ASN.1 sequence.
+func isSequence(der []byte) bool {
+	var v asn1.RawValue
+	rest, err := asn1.Unmarshal(der, &v)
+	return err == nil && len(rest) == 0 && v.Tag == asn1.TagSequence
 }

@@ -14,14 +14,18 @@ import (
 	"strings"
 )
 
-// CleanPEM returns a copy of a file in the form that the standard library reads. Certificates and private keys in DER become PEM.
-// Anything else is only converted to UTF-8.
+// CleanPEM returns a copy of a file in the form that the standard library reads. Certificates and private keys in DER become PEM, and so do
+// the containers that Unpack opens without a passphrase. Anything else is only converted to UTF-8.
 func CleanPEM(file []byte) []byte {
-	blocks, _ := PEM(file) // the caller's parser reports a damaged file
+	if plain, err := Unpack(file, nil); err == nil { // the caller's parser reports a damaged or locked file
+		file = plain
+		defer clear(plain)
+	}
+	blocks, _ := PEM(file)
 	defer wipe(blocks)
 	if all, err := x509.ParseCertificates(file); err == nil {
 		for _, c := range all {
-			blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
+			blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: bytes.Clone(c.Raw)})
 		}
 	} else if _, label := parsePrivate(file); label != "" {
 		return pem.EncodeToMemory(&pem.Block{Type: label, Bytes: file})
@@ -29,13 +33,7 @@ func CleanPEM(file []byte) []byte {
 	if len(blocks) == 0 {
 		return Unmarked(file)
 	}
-	text := make([]byte, 0, 2*len(file))
-	for _, block := range blocks {
-		one := pem.EncodeToMemory(block)
-		text = append(text, one...)
-		clear(one)
-	}
-	return text
+	return encode(blocks)
 }
 
 // parsePrivate returns a private key in DER with its PEM label, or nil and "" for other data.
@@ -52,9 +50,14 @@ func parsePrivate(der []byte) (key crypto.PrivateKey, label string) {
 	return nil, ""
 }
 
-// PrivateKey returns the first signing key in a file: PKCS #8, SEC 1 or PKCS #1, in PEM or DER.
+// PrivateKey returns the first signing key in a file: PKCS #8, SEC 1 or PKCS #1, in PEM or DER, or in a container without a passphrase.
 func PrivateKey(file []byte) (crypto.Signer, error) {
-	text := CleanPEM(file)
+	plain, err := Unpack(file, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(plain)
+	text := CleanPEM(plain)
 	defer clear(text)
 	blocks, err := PEM(text)
 	if err != nil {
@@ -68,7 +71,8 @@ func PrivateKey(file []byte) (crypto.Signer, error) {
 		}
 	}
 	if Format(text) == privateFormat {
-		return nil, errors.New("the private key is damaged, or is not RSA, Ed25519 or ECDSA on a named NIST curve")
+		return nil, errors.New("the private key is damaged, is restricted to RSA-PSS, " +
+			"or is not RSA, Ed25519 or ECDSA on a named NIST curve")
 	}
 	return nil, Missing("usable private key", text, "; RSA, ECDSA and Ed25519 keys are read, in PEM or DER")
 }
@@ -81,21 +85,19 @@ var formats = []struct {
 	pattern *regexp.Regexp
 	name    string
 }{
-	{true, regexp.MustCompile(`^30(80|82....|83......)02010330`), "a PKCS #12 bundle; convert it with: openssl pkcs12 -in FILE -noenc"},
-	{true, regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`), "PKCS #7; convert it with: openssl pkcs7 -inform der -in FILE -print_certs"},
-	{true, regexp.MustCompile(`^30.{6,12}06092a864886f70d01050d`),
-		"an encrypted private key; decrypt it with: openssl pkey -inform der -in FILE"},
+	{true, startPKCS12, "a PKCS #12 bundle"},
+	{true, startPKCS7, "certificates in PKCS #7"},
+	{true, startEncrypted, "an encrypted private key"},
 	{true, regexp.MustCompile(`^(feedfeed|cececece)0000000[12]`), "a Java keystore; convert it with: keytool -importkeystore"},
-	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`),
-		"an encrypted private key; decrypt it with: openssl pkey -in FILE"},
-	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key; convert a copy with: ssh-keygen -p -m PKCS8 -f COPY"},
+	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key"},
+	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key"},
 	{false, regexp.MustCompile(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
 	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA`), "an OpenSSH public key"},
-	{false, regexp.MustCompile(`BEGIN SSH2 PUBLIC`), "an SSH public key in the format of RFC 4716; convert it with: ssh-keygen -i -f FILE"},
-	{false, regexp.MustCompile(`BEGIN PKCS7`), "PKCS #7; convert it with: openssl pkcs7 -in FILE -print_certs"},
+	{false, regexp.MustCompile(`BEGIN SSH2 PUBLIC`), "an SSH public key in the format of RFC 4716"},
+	{false, regexp.MustCompile(`BEGIN PKCS7`), "certificates in PKCS #7"},
 	{false, regexp.MustCompile(`BEGIN PGP `), "OpenPGP data"},
 	{false, regexp.MustCompile(`BEGIN X509 CRL`), "a certificate revocation list"},
-	{false, regexp.MustCompile(`"kty"\s*:`), "a JSON Web Key; convert it to PEM, for example with: step crypto key format"},
+	{false, regexp.MustCompile(`"kty"\s*:`), "a JSON Web Key"},
 	{false, regexp.MustCompile(`BEGIN (RSA |EC )?PRIVATE KEY`), privateFormat},
 	{false, regexp.MustCompile(`BEGIN (RSA )?PUBLIC KEY`), "a public key"},
 	{false, regexp.MustCompile(`BEGIN (NEW )?CERTIFICATE REQUEST`), "a certificate request"},
@@ -162,10 +164,10 @@ func KeyPair(certFile, keyFile []byte) (tls.Certificate, error) {
 	if err == nil {
 		return pair, nil
 	}
-	if _, err := Certificates(cert); err != nil {
+	if _, err := Certificates(certFile); err != nil {
 		return pair, err
 	}
-	if _, err := PrivateKey(key); err != nil {
+	if _, err := PrivateKey(keyFile); err != nil {
 		return pair, err
 	}
 	return pair, err

@@ -12,6 +12,9 @@ import (
 // MaxPEM is the size limit of a credential or a bundle of certificates. The bundle of all public authorities is about 250 KiB.
 const MaxPEM = 4 << 20
 
+// MaxPassphrase is the size limit of a file with a passphrase.
+const MaxPassphrase = 4 << 10
+
 // ErrTooLarge is returned for a file above its size limit.
 var ErrTooLarge = errors.New("too large")
 
@@ -36,19 +39,43 @@ func Read(path string, limit int) ([]byte, error) {
 	return file.Bytes(), nil
 }
 
-// ReadKeyPair reads a certificate and its private key, as KeyPair does.
-func ReadKeyPair(certPath, keyPath string) (tls.Certificate, error) {
-	cert, err := Read(certPath, MaxPEM)
+// ReadKeyPair reads a certificate and its private key, as KeyPair does. Both paths may name one PKCS #12 file. passphrasePath names a file
+// with the passphrase, and is empty if there is none.
+func ReadKeyPair(certPath, keyPath, passphrasePath string) (tls.Certificate, error) {
+	var passphrase Passphrase
+	if passphrasePath != "" {
+		file, err := Read(passphrasePath, MaxPassphrase)
+		if err != nil {
+			return tls.Certificate{}, fmt.Errorf("the passphrase: %w", err)
+		}
+		secret := Secret(file)
+		defer clear(secret)
+		passphrase = func() ([]byte, error) { return bytes.Clone(secret), nil }
+	}
+	cert, err := readUnpacked(certPath, passphrase)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	defer clear(cert)
-	key, err := Read(keyPath, MaxPEM)
+	key, err := readUnpacked(keyPath, passphrase)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	defer clear(key)
 	return KeyPair(cert, key)
+}
+
+func readUnpacked(path string, passphrase Passphrase) ([]byte, error) {
+	file, err := Read(path, MaxPEM)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(file)
+	plain, err := Unpack(file, passphrase)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return plain, nil
 }
 
 // ReadPEM reads a file of certificates or keys of at most MaxPEM bytes, and returns it as CleanPEM does.

@@ -62,6 +62,13 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 	if bytes.Contains(text, []byte(wideBegin)) || bytes.Contains(file, []byte(wideBegin)) && bytes.Contains(file, []byte(begin)) {
 		return nil, errors.New("a part of the text is in UTF-16, or it lacks a byte order mark; save all of it as UTF-8")
 	}
+	if bytes.IndexByte(text, '\n') < 0 { // RFC 7468 §3 also allows CR alone as a line's end
+		for n, c := range text {
+			if c == '\r' {
+				text[n] = '\n'
+			}
+		}
+	}
 	parts := bytes.Split(text, []byte(begin))
 	if len(parts) > 1 && bytes.ContainsFunc(text, isBinary) {
 		return nil, errors.New("there is binary data beside the PEM blocks; convert what is in DER, and join the files again")
@@ -123,16 +130,19 @@ func wipe(all []*pem.Block) {
 	}
 }
 
-// Certificates returns the certificates of a PEM file, at least one. Blocks that hold no certificate are ignored.
+// Certificates returns the certificates of a file, at least one: PEM, DER, or a container without a passphrase. Blocks that hold no
+// certificate are ignored.
 func Certificates(file []byte) (all []*x509.Certificate, err error) {
-	blocks, err := PEM(file)
+	if all, err := x509.ParseCertificates(bytes.Clone(file)); err == nil && len(all) > 0 {
+		return all, nil
+	}
+	blocks, err := certificateSources(file)
 	if err != nil {
 		return nil, err
 	}
 	for _, block := range blocks {
-		if strings.HasSuffix(block.Type, " CERTIFICATE") || block.Type == "PKCS7" {
-			return nil, fmt.Errorf("a PEM block %.40q is not supported; convert it to plain certificates with openssl x509 or openssl pkcs7 "+
-				"-print_certs", block.Type)
+		if strings.HasSuffix(block.Type, " CERTIFICATE") {
+			return nil, fmt.Errorf("a PEM block %.40q is not supported; convert it to a plain certificate with openssl x509", block.Type)
 		}
 		if block.Type != "CERTIFICATE" {
 			clear(block.Bytes)
@@ -145,7 +155,26 @@ func Certificates(file []byte) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, Missing("PEM certificate", file, "; convert DER with: openssl x509 -inform der")
+		return nil, Missing("PEM certificate", file, "; certificates are read from PEM, DER, PKCS #7 and PKCS #12")
+	}
+	return all, nil
+}
+
+// certificateSources returns the blocks of a file, with its containers opened. A private key in PEM stays closed, because the certificates
+// beside it need no passphrase.
+func certificateSources(file []byte) (all []*pem.Block, err error) {
+	blocks, err := PEM(file)
+	if err != nil && !starts(file, startPKCS7) { // which may have PEM as its content
+		return nil, err
+	}
+	others := slices.DeleteFunc(slices.Clone(blocks), func(b *pem.Block) bool { return strings.HasSuffix(b.Type, "PRIVATE KEY") })
+	if len(blocks) > 0 {
+		file = encode(others)
+		wipe(blocks)
+	}
+	if all, _, err = unpack(file, nil); err != nil {
+		wipe(all)
+		return nil, err
 	}
 	return all, nil
 }

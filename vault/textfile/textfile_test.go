@@ -31,6 +31,7 @@ var saved = map[string]string{
 	"no line's end between": strings.TrimSpace(one) + two,
 	"nor before a mark":     strings.TrimSpace(one) + "\ufeff" + two,
 	"Windows' line ends":    strings.ReplaceAll(one+two, "\n", "\r\n"),
+	"CR alone":              strings.ReplaceAll(one+two, "\n", "\r"),
 	"UTF-16":                wide(strings.ReplaceAll(one+two, "\n", "\r\n")),
 	"indented":              "  " + strings.ReplaceAll(one, "\n", "\n\t ") + two,
 	"in a letter":           "Dear Ada,\n" + one + "and also\n" + two + "Bob",

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
@@ -132,7 +133,10 @@ func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
 		return cfg, BadArgument("a certificate and its private key are both required, but only one is set",
 			"export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
-	if err := cfg.LoadFiles(ca, cert, key); err != nil {
+	cfg.KeyPassphraseFile = e.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE")
+	if err := cfg.LoadFiles(ca, cert, key); errors.Is(err, textfile.ErrLocked) {
+		return cfg, BadArgument(err.Error(), "export CONCLAVE_KEY_PASSPHRASE_FILE=FILE")
+	} else if err != nil {
 		return cfg, BadArgument(err.Error(), "")
 	}
 	return cfg, nil

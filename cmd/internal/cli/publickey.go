@@ -46,6 +46,13 @@ var (
 )
 
 func PublicKeyOf(file []byte) ([]byte, error) {
+	plain, err := textfile.Unpack(file, nil)
+	if errors.Is(err, textfile.ErrLocked) {
+		return nil, errors.New("the file holds " + textfile.Format(file) + ", which needs a passphrase")
+	} else if err != nil {
+		return nil, err
+	}
+	file = plain
 	blocks, err := textfile.PEM(file)
 	if err != nil {
 		return nil, err
@@ -54,7 +61,10 @@ func PublicKeyOf(file []byte) ([]byte, error) {
 		return subjectPublicKey(cert.RawSubjectPublicKeyInfo)
 	}
 	if len(blocks) == 0 {
-		text := textfile.Unmarked(file)
+		text, err := textfile.OpenSSHLine(file)
+		if err != nil {
+			return nil, err
+		}
 		key, _, _, _, err := ssh.ParseAuthorizedKey(text)
 		switch {
 		case err != nil && isPublicKeyInfo(file):

@@ -9,9 +9,15 @@ import (
 )
 
 var (
-	authorityTable = Layout{ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages"), ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256")}
-	templateTable  = Layout{ColumnsOf("name", "names", "usages", "max_life"), ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies")}
-	IssuerTable    = Layout{[]Column{At("name"), At("issues"), {"ENDS", EndOf("not_after")}, At("url")}, ColumnsOf("name", "issues", "version", "not_after", "url")}
+	authorityTable = Layout{
+		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "imported"),
+		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256", "imported"),
+	}
+	templateTable = Layout{ColumnsOf("name", "names", "usages", "max_life"), ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies")}
+	IssuerTable   = Layout{
+		[]Column{At("name"), At("issues"), {"ENDS", EndOf("not_after")}, At("url"), At("imported")},
+		ColumnsOf("name", "issues", "version", "not_after", "url", "imported"),
+	}
 )
 
 var effectTable = Layout{ColumnsOf("key", "version", "control", "why"), ColumnsOf("key", "version", "control", "why")}

@@ -80,6 +80,7 @@ variables, or with the flags of the same name:
   CONCLAVE_CERT    file: your PEM certificate
   CONCLAVE_KEY     file: its PEM private key
 
+If the key is encrypted, set CONCLAVE_KEY_PASSPHRASE_FILE.
 To use an API token instead, set CONCLAVE_TOKEN_FILE or CONCLAVE_TOKEN.
 To log in through your company's identity provider, run conclave login.
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -96,6 +97,8 @@ type Credentials struct {
 	Addresses []string
 	CA        string // file
 	Cert, Key string // files
+	// Passphrase names the file with the passphrase of Key; empty: there is none.
+	Passphrase string
 	// Token puts an API token into a configuration; nil: the caller has none.
 	Token func(*client.Config) error
 }
@@ -172,6 +175,11 @@ func (c *checkup) clientCertificate() Result {
 		return fail(name, err.Error(), advice)
 	}
 	cert, err := firstCertificate(text)
+	if errors.Is(err, textfile.ErrLocked) { // PKCS #12
+		var pair tls.Certificate
+		pair, err = textfile.ReadKeyPair(c.caller.Cert, c.caller.Key, c.caller.Passphrase)
+		cert = pair.Leaf
+	}
 	if err != nil {
 		return fail(name, c.caller.Cert+": "+err.Error(), advice)
 	}
@@ -201,7 +209,7 @@ func (c *checkup) clientKey() Result {
 		return fail(name, err.Error()+"; anyone who reads it can act as this client",
 			"chmod 600 "+path+", and revoke the certificate if somebody may have read it")
 	}
-	if _, err := textfile.ReadKeyPair(c.caller.Cert, path); err != nil {
+	if _, err := textfile.ReadKeyPair(c.caller.Cert, path, c.caller.Passphrase); err != nil {
 		return fail(name, fmt.Sprintf("%s is not the key of %s: %v", path, c.caller.Cert, err), "name the two files that were written together")
 	}
 	return good(name, "%s, the certificate's", path)

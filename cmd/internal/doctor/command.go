@@ -36,6 +36,7 @@ func Command(env *cli.Env) *cobra.Command {
 			}
 			c := &checkup{host: thisHost()}
 			c.caller.Addresses, c.caller.CA, c.caller.Cert, c.caller.Key = env.Credentials()
+			c.caller.Passphrase = env.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE")
 			if env.HasToken() {
 				c.caller.Token = env.LoadToken
 			}

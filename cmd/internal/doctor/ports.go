@@ -262,6 +262,7 @@ func (c *checkup) status(ctx context.Context, addresses []string) (*vaultpb.Stat
 	ctx, cancel := context.WithTimeout(ctx, c.patience)
 	defer cancel()
 	cfg := client.Config{Addresses: addresses, Timeout: c.patience, AttemptTimeout: c.patience / time.Duration(min(max(len(addresses), 1), 3))}
+	cfg.KeyPassphraseFile = c.caller.Passphrase
 	if err := cfg.LoadFiles(c.caller.CA, c.caller.Cert, c.caller.Key); err != nil {
 		return nil, err
 	}

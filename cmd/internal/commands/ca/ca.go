@@ -1,10 +1,12 @@
 package ca
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -25,12 +27,27 @@ import (
 )
 
 // readText reads such a file as UTF-8, in whatever form it was saved. A certificate in DER becomes PEM, and other DER stays. It is for what goes to a node, so a private key is refused.
-func readText(e *cli.Env, path, instead string) ([]byte, error) {
+// Containers are opened; unlocker is nil for a command that takes no passphrase.
+func readText(e *cli.Env, path, instead string, unlocker *cli.Unlocker) ([]byte, error) {
 	file, err := e.ReadInput(path, cli.MaxPEM, instead)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(file)
+	plain, err := textfile.Unpack(file, nil)
+	if errors.Is(err, textfile.ErrLocked) && unlocker != nil && cli.PrivateDER(file) { // PKCS #12 may be a trust store, without a key
+		if plain, err = unlocker.Unpack(e, path, file); err != nil {
+			return nil, err
+		}
+	} else if err != nil && cli.PrivateDER(file) {
+		return nil, cli.BadArgument(path+": "+err.Error(), instead)
+	} else if err != nil {
+		return nil, cmp.Or(cli.NotPrivate(path, file, "a file without the key; "+instead), cli.BadArgument(path+": "+err.Error(), ""))
+	}
+	defer clear(plain)
+	if file = plain; bytes.Contains(file, []byte("BEGIN "+textfile.SecretBlock)) {
+		return nil, cli.BadArgument(path+" holds a secret key, which is not sent", instead)
+	}
 	if err := cli.NotPrivate(path, file, "a file without the key; "+instead); err != nil {
 		return nil, err
 	}
@@ -44,10 +61,13 @@ func readText(e *cli.Env, path, instead string) ([]byte, error) {
 }
 
 // readChain is readText for a file that must hold certificates, of X.509 or OpenSSH.
-func readChain(e *cli.Env, path, instead string) ([]byte, error) {
-	text, err := readText(e, path, instead)
+func readChain(e *cli.Env, path, instead string, unlocker *cli.Unlocker) ([]byte, error) {
+	text, err := readText(e, path, instead, unlocker)
 	if err != nil {
 		return nil, err
+	}
+	if text, err = textfile.OpenSSHLine(text); err != nil {
+		return nil, cli.BadArgument(path+": "+err.Error(), instead)
 	}
 	if _, err := textfile.Certificates(text); err != nil && !cli.SshKey.Match(text) {
 		return nil, cli.BadArgument(path+": "+err.Error(), instead)
@@ -57,7 +77,7 @@ func readChain(e *cli.Env, path, instead string) ([]byte, error) {
 
 // readRequest reads a request for a certificate, and returns it in PEM. Windows and Java write DER.
 func readRequest(e *cli.Env, path string) (string, error) {
-	text, err := readText(e, path, "give one request")
+	text, err := readText(e, path, "give one request", nil)
 	if err != nil {
 		return "", err
 	}
@@ -76,7 +96,7 @@ func caCommand(e *cli.Env) *cobra.Command {
 	}
 	template := &cobra.Command{Use: "template", Short: "Define what a CA may issue"}
 	template.AddCommand(templateSet(e), templateDelete(e))
-	c.AddCommand(caCreate(e), caInstall(e), caSignAuthority(e), caPublish(e), caList(e), caShow(e), template)
+	c.AddCommand(caCreate(e), caImport(e), caInstall(e), caSignAuthority(e), caPublish(e), caList(e), caShow(e), template)
 	c.AddCommand(caIssue(e), caSign(e), caCertificates(e), caGet(e), caRevoke(e), caCRL(e), caChain(e), caServe(e))
 	c.AddCommand(caSSH(e), caSSHTrust(e), caToken(e))
 	return c
@@ -119,7 +139,7 @@ func ofIssuer(e *cli.Env, use, short string, run func(cmd *cobra.Command, c *cli
 func authorityFlags(c *cobra.Command, r *vaultpb.IssueAuthorityRequest) (subject func() error) {
 	var parts []string
 	listflag.LinesVar(c.Flags(), &parts, "subject",
-		"one `part` of the subject name, such as 'CN=Example Root'; repeat it for O, OU, C, ST and L")
+		"one `part` of the subject name, such as 'CN=Example Root'; repeat it for each O, OU, C, DC or other attribute")
 	c.Flags().Var(cli.Period{Into: &r.Life}, "life", "validity period of the CA certificate (default: 10y for a root, otherwise 3y)")
 	c.Flags().Uint32Var(&r.PathLength, "path-length", 0, "maximum number of CA levels below this one (default: 1 for a root, otherwise 0)")
 	listflag.LinesVar(c.Flags(), &r.Permitted, "permit",
@@ -134,13 +154,25 @@ func authorityFlags(c *cobra.Command, r *vaultpb.IssueAuthorityRequest) (subject
 			return cli.BadArgument(fmt.Sprintf("--subject %q has several parts; use a separate flag for each", parts[at]),
 				"--subject 'CN=Example Root' --subject O=Example")
 		}
-		r.Subject, err = cli.SplitPairs("subject", parts)
+		r.Subject, err = splitRepeatable("subject", parts)
 		return err
 	}
 }
 
+// splitRepeatable is cli.SplitPairs for flags in which a name may repeat, as O does in a subject. The cluster refuses other repeats.
+func splitRepeatable(flag string, args []string) (all []*vaultpb.Label, err error) {
+	for _, arg := range args {
+		one, err := cli.SplitPairs(flag, []string{arg})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, one...)
+	}
+	return all, nil
+}
+
 // severalParts is a name as openssl and Java take it.
-var severalParts = regexp.MustCompile(`[,/] *(CN|O|OU|C|ST|L) *=`)
+var severalParts = regexp.MustCompile(`[,/] *(CN|O|OU|C|ST|L|DC|UID|emailAddress) *=`)
 
 var x509Usages = []string{"server", "client", "code", "email"}
 
@@ -150,6 +182,7 @@ type newIssuer struct {
 	certificate     vaultpb.IssueAuthorityRequest
 	request, origin string
 	again, existing bool
+	created         bool // by this run
 	given           func(flag string) bool
 }
 
@@ -161,10 +194,14 @@ func caCreate(e *cli.Env) *cobra.Command {
 		if err := cmp.Or(subject(), n.check(cmd)); err != nil {
 			return err
 		}
-		return n.make(cmd.Context(), e, c)
+		err := n.make(cmd.Context(), e, c)
+		if err != nil && n.created {
+			sayUnfinished(e, args[0])
+		}
+		return err
 	})
-	c.Long = "Create a CA's key and certificate. Without --parent or --request, the CA is a root. The command has several steps. If it " +
-		"stops, for example because it needs approval, run it again to continue.\n\n" +
+	c.Long = "Create a CA's key and certificate. Without --parent or --request, the CA is a root. Everything is checked before " +
+		"the key is created. If the command stops later, for example because it needs approval, run it again to continue.\n\n" +
 		"To renew a CA's certificate, rotate its key (conclave key rotate NAME) and run this command again. Name constraints and usages are " +
 		"kept unless you change them with flags. Certificates issued by the old version stay valid, and can still be revoked."
 	c.Example = "  conclave ca create pki/root --subject 'CN=Example Root'\n  conclave ca create pki/servers --parent pki/root --subject 'CN=Example Servers' --permit dns:example.com --publish http://pki.example.com"
@@ -178,7 +215,7 @@ func caCreate(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&n.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
 	c.Flags().BoolVar(&n.again, "again", false, "issue a new certificate, with the same subject, for a key version that already has one")
 	c.Flags().BoolVar(&n.existing, "existing", false,
-		"use the existing key of this name, even if neither you nor an administrator created it")
+		"use the existing key of this name, even if it was imported, or neither you nor an administrator created it")
 	c.MarkFlagsMutuallyExclusive("parent", "request")
 	cli.Complete(c, "issues", "x509", "ssh", "jwt")
 	cli.Complete(c, "algorithm", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ed25519")
@@ -215,6 +252,12 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 
 func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) error {
 	name := n.key.GetName()
+	if n.request != "" {
+		if err := canWrite(e, n.request); err != nil {
+			return err
+		}
+	}
+	n.certificate.RequestId = e.Flags.RequestID
 	if parent := n.certificate.GetName(); parent != "" && parent != name {
 		if _, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: parent}); err != nil {
 			return err
@@ -247,7 +290,6 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		}
 		e.Say("have %s signed, then: conclave ca install %s --chain FILE", n.request, name)
 	default:
-		n.certificate.RequestId = e.Flags.RequestID
 		signed, err := c.IssueAuthority(ctx, &n.certificate)
 		if err != nil {
 			return err
@@ -289,7 +331,11 @@ func (n *newIssuer) inherit(e *cli.Env, had *vaultpb.Issuer) {
 func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.Issuer, primary uint32, err error) {
 	had, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: n.key.GetName()})
 	if k := kind.Of(err); k == kind.NotFound || k == kind.Denied {
+		if err := n.checkPlan(ctx, c); err != nil {
+			return nil, 0, err
+		}
 		_, err = c.CreateKey(ctx, &n.key)
+		n.created = err == nil
 		return nil, 1, err
 	} else if err != nil {
 		return nil, 0, err
@@ -309,8 +355,42 @@ func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.I
 			map[string]string{kind.MetaTry: "another name; or --existing, " +
 				"if you see nothing unexpected in conclave ca show and conclave log list"})
 	}
+	imported := slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
+		return v.GetVersion() == k.GetPrimaryVersion() && v.GetOrigin() == "imported"
+	})
+	if imported && !n.existing {
+		return nil, 0, kind.New(kind.AlreadyExists, "key "+k.GetName()+" already exists and was imported, so someone may have a copy of it",
+			map[string]string{kind.MetaTry: "conclave key rotate " + k.GetName() + ", for a key that never leaves the cluster; or --existing"})
+	}
 	i, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()})
 	return i.GetIssuer(), k.GetPrimaryVersion(), err
+}
+
+// checkPlan has the cluster refuse now what it would refuse once the key exists.
+func (n *newIssuer) checkPlan(ctx context.Context, c *client.Client) error {
+	plan := &vaultpb.CheckIssuerRequest{Name: n.key.GetName(), Issues: n.key.GetIssues(), Class: n.key.GetClass()}
+	if n.origin != "" {
+		plan.Url = issuerURL(n.origin, n.key.GetName())
+	}
+	if n.key.GetIssues() == string(fsm.IssuesX509) {
+		plan.Certificate = &n.certificate
+		for _, list := range []*[]string{&n.certificate.Permitted, &n.certificate.Excluded, &n.certificate.Usages} {
+			*list = slices.DeleteFunc(*list, func(text string) bool { return text == "" })
+		}
+		if n.request != "" {
+			plan.Certificate = &vaultpb.IssueAuthorityRequest{Subject: n.certificate.GetSubject()}
+		}
+	}
+	_, err := c.CheckIssuer(ctx, plan)
+	if kind.Of(err) == kind.Unsupported { // a node of an older release, during an upgrade
+		return nil
+	}
+	return err
+}
+
+// sayUnfinished follows a failure that no check can foresee, or a wait for approval.
+func sayUnfinished(e *cli.Env, name string) {
+	e.Say("key %s exists, but the CA is not finished; run the same command again to continue with that key", name)
 }
 
 // issuerURL is where the documents of an issuer are, at a server that has the door for verifiers.
@@ -320,10 +400,11 @@ func issuerURL(origin, name string) string {
 
 func caInstall(e *cli.Env) *cobra.Command {
 	var file string
+	var unlocker cli.Unlocker
 	c := ofIssuer(e, "install NAME", "Install a CA certificate that an external CA has signed", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
-		chain, err := readChain(e, file, "give certificates only")
+		chain, err := readChain(e, file, "give certificates only", &unlocker)
 		if err != nil {
 			return err
 		}
@@ -332,7 +413,9 @@ func caInstall(e *cli.Env) *cobra.Command {
 		}
 		return e.Show(c.SetIssuer(cmd.Context(), &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Chain: string(chain)}))
 	})
-	c.Flags().StringVar(&file, "chain", "", "PEM `file` with the chain: the CA's certificate first, the root last")
+	c.Flags().StringVar(&file, "chain", "",
+		"`file` with the chain up to the root: PEM with the CA's certificate first, PKCS #7, or a PKCS #12 trust store")
+	unlocker.Flag(c)
 	cli.Required(c, "chain")
 	return c
 }
@@ -436,7 +519,7 @@ func templateSet(e *cli.Env) *cobra.Command {
 	c := ofIssuer(e, "set NAME TEMPLATE", "Create a template, or replace it entirely", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) (err error) {
-		if t.Fixed, err = cli.SplitPairs("set", fixed); err != nil {
+		if t.Fixed, err = splitRepeatable("set", fixed); err != nil {
 			return err
 		}
 		t.Name = args[1]
@@ -448,11 +531,11 @@ func templateSet(e *cli.Env) *cobra.Command {
 	c.Example = "  conclave ca template set pki/servers web --allow 'dns:*.example.com' --usage server --life 30d --max-life 90d"
 	listflag.LinesVar(c.Flags(), &t.Names, "allow",
 		"`pattern` of allowed names, repeatable: dns:*.example.com, ip:10.0.0.0/8, email:{user}@example.com, uri:spiffe://example.com/**, "+
-			"cn:Example *; for SSH, use user: or host: and ip:; for tokens, use sub: and aud:")
+			"upn:*@example.com, cn:Example *, subject:OU=*; for SSH, use user: or host: and ip:; for tokens, use sub: and aud:")
 	listflag.Var(c.Flags(), &t.Usages, "usage",
 		"certificate usages: server, client, code, email; for SSH, extensions such as permit-pty")
 	listflag.LinesVar(c.Flags(), &fixed, "set",
-		"`name=value` to include in everything issued: a subject attribute (O, OU, C, ST or L), an SSH option or a JWT claim; repeatable")
+		"`name=value` to include in everything issued: a subject attribute such as O, an SSH option or a JWT claim; repeatable")
 	listflag.LinesVar(c.Flags(), &t.Policies, "policy", "`OID` of a certificate policy; repeatable")
 	c.Flags().BoolVar(&t.Wildcards, "wildcards", false,
 		"allow wildcard certificates, such as *.example.com, if a pattern allows every name that they cover")

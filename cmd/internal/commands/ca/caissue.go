@@ -17,6 +17,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +33,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/certname"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -48,18 +50,21 @@ func templateFlags(e *cli.Env, c *cobra.Command, template *string, life **durati
 func orderFlags(e *cli.Env, c *cobra.Command, r *vaultpb.IssueX509Request) {
 	templateFlags(e, c, &r.Template, &r.Life)
 	listflag.LinesVar(c.Flags(), &r.Names, "name",
-		"a `name` in the certificate, repeatable: a host, an IP address, an email address, a URI, or cn:TEXT")
+		"a `name` in the certificate, repeatable: a host, an IP address, an email address, a URI, cn:TEXT, upn:USER@DOMAIN or subject:O=TEXT")
 }
+
+// hostless matches the common URIs that have no //.
+var hostless = regexp.MustCompile(`^(?i:urn|mailto|sips?|tel|tag|did):`)
 
 // kindOfName puts its kind before a name that has none.
 func kindOfName(name string) string {
 	given, _, _ := strings.Cut(name, ":")
 	switch _, err := netip.ParseAddr(name); {
-	case slices.Contains([]string{"dns", "ip", "email", "uri", "cn"}, given):
+	case slices.Contains(certname.Kinds, given):
 		return name
 	case err == nil:
 		return "ip:" + name
-	case strings.Contains(name, "://"):
+	case strings.Contains(name, "://"), hostless.MatchString(name):
 		return "uri:" + name
 	case strings.Contains(name, "@"):
 		return "email:" + name
@@ -149,7 +154,8 @@ func caSign(e *cli.Env) *cobra.Command {
 		return handOut(e, reply, out, served(reply))
 	})
 	c.Long = "Issue a certificate for a signing request, or for a key in the cluster. Only the public key and the names are taken from a " +
-		"request, and --name overrides those names. Everything else comes from the template."
+		"request, and --name overrides those names. Everything else comes from the template. A name that the template " +
+		"does not allow is refused, and a warning lists the names of the request that the certificate does not have."
 	c.Example = "  conclave ca sign pki/servers --template web --csr router.csr --out router.crt"
 	orderFlags(e, c, req)
 	c.Flags().StringVar(&csr, "csr", "", "`file` with the request (PKCS #10), in PEM or DER; - is stdin")
@@ -391,7 +397,10 @@ func (h *holding) present(ctx context.Context, e *cli.Env, c *client.Client) (*v
 func nameValues(names []string) map[string]bool {
 	all := map[string]bool{}
 	for _, name := range names {
-		_, value, _ := strings.Cut(name, ":")
+		kind, value, _ := strings.Cut(name, ":")
+		if normal, err := certname.Normal(kind, value); err == nil {
+			value = normal
+		}
 		if a, err := netip.ParseAddr(value); err == nil {
 			value = a.Unmap().String()
 		}

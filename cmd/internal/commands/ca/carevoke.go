@@ -75,7 +75,7 @@ func caRevoke(e *cli.Env) *cobra.Command {
 		}
 		if req.RequestId, req.Name = e.Flags.RequestID, args[0]; file == "" {
 			req.Serial = args[1]
-		} else if text, err := readChain(e, file, "give one certificate"); err != nil {
+		} else if text, err := readChain(e, file, "give one certificate", nil); err != nil {
 			return err
 		} else {
 			req.Certificate = string(text)
@@ -96,6 +96,9 @@ func caRevoke(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&file, "certificate", "", "`file` with the certificate, instead of its serial number")
 	c.Flags().StringVar(&req.Cause, "cause", "", "revocation reason that verifiers see: "+strings.Join(fsm.Causes(), ", "))
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the log")
+	c.Flags().Uint32Var(&req.ImportedVersion, "imported-version", 0,
+		"imported key `version` that issued SERIAL before its import; the cluster has no record of such certificates")
+	c.MarkFlagsMutuallyExclusive("certificate", "imported-version")
 	cli.Complete(c, "cause", fsm.Causes()...)
 	e.AsksFirst(c)
 	return c

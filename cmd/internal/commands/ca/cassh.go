@@ -31,7 +31,10 @@ func caSSH(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if text = textfile.Unmarked(text); !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
+		if text, err = textfile.OpenSSHLine(text); err != nil {
+			return cli.BadArgument(file+": "+err.Error(), "")
+		}
+		if !sshPublicKey.Match(text) { // so no private key is sent, in whatever format
 			problem := file + " holds no OpenSSH public key"
 			if format := textfile.Format(text); format != "" {
 				problem += ", but " + format
@@ -56,7 +59,7 @@ func caSSH(e *cli.Env) *cobra.Command {
 		"permits. See conclave help ssh-certificates."
 	c.Example = "  conclave ca ssh ssh/users --template staff --public-key ~/.ssh/id_ed25519.pub"
 	templateFlags(e, c, &req.Template, &req.Life)
-	c.Flags().StringVar(&file, "public-key", "", "`file` with the public key; - is stdin")
+	c.Flags().StringVar(&file, "public-key", "", "`file` with the public key, in OpenSSH or RFC 4716 format; - is stdin")
 	listflag.Var(c.Flags(), &req.Principals, "principal",
 		"account or host `names` (default: all that the template allows you by exact name)")
 	c.Flags().StringVar(&out, "out", "", "output `file` for the certificate (default: KEY-cert.pub, where ssh looks for it)")

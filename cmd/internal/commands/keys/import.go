@@ -4,11 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/ecdh"
-	"crypto/ecdsa"
-	"crypto/rsa"
 	"crypto/sha256"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -20,15 +16,14 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// maxMaterial bounds key files: the PEM of an RSA-4096 key has some 3300 bytes.
-const maxMaterial = 16 << 10
+// maxMaterial bounds key files: the PEM of an RSA-4096 key has some 3300 bytes, and each certificate of its chain as many.
+const maxMaterial = 64 << 10
 
 func importKeyCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "import-key", Short: "Manage the one-time HSM keys that wrap key material for import"}
@@ -67,6 +62,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ImportKeyRequest{Key: &vaultpb.CreateKeyRequest{}}
 	key, plan := req.Key, &planFlags{}
 	var wrapped, plain, form, public string
+	var unlocker cli.Unlocker
 	c := keyArg(e, "import", "Import your own key in wrapped form, or someone else's public key", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
@@ -88,7 +84,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 		case public != "":
 			req.PublicKey, err = cli.ReadPublicKey(e, public, "the holder's")
 		case plain != "":
-			err = wrapHere(e, cmd, c, req, plain, form)
+			err = wrapHere(e, cmd, c, req, plain, form, &unlocker)
 		default:
 			req.Wrapped, err = e.ReadInput(wrapped, hsm.MaxImport, "the output of conclave key wrap-for-import")
 			err = cmp.Or(err, cli.NotPrivate(wrapped, req.GetWrapped(), "--plain-file, which wraps it first"))
@@ -110,17 +106,21 @@ func keyImport(e *cli.Env) *cobra.Command {
 	s.StringVar(&req.ImportKey, "import-key", "", "`id` of the import key (key import-key create)")
 	s.StringVar(&wrapped, "in", "", "`file` with the wrapped material; - is stdin")
 	s.StringVar(&plain, "plain-file", "",
-		"`file` with the private key (PEM or PKCS#8 DER) or the raw secret; the command wraps it to a new import key, "+
+		"`file` with the private key (PEM, DER, PKCS #12, JWK or OpenSSH) or the raw secret; the command wraps it to a new import key, "+
 			"so only the wrapped form leaves this machine")
 	s.StringVar(&public, "public-file", "",
-		"`file` with someone else's public key (PEM, DER, a certificate or OpenSSH format), to verify their signatures or encrypt to them")
+		"`file` with someone else's public key (PEM, DER, a certificate, JWK, OpenSSH or RFC 4716), "+
+			"to verify their signatures or encrypt to them")
 	s.BoolVar(&req.NextVersion, "next-version", false,
 		"add the material as the next version of an imported key, which keeps its class and settings")
 	formFlag(c, &form, "wrapping method for --plain-file (default: rsa-aes)")
+	unlocker.Flag(c)
+	s.StringVar(&key.Issues, "issues", "", "import the key of a CA for x509 or ssh; conclave ca import also installs its certificate")
 	c.MarkFlagsOneRequired("in", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("in", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("import-key", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("form", "public-file")
+	c.MarkFlagsMutuallyExclusive("issues", "next-version")
 	for _, ofKey := range []string{"public-file", "label", "description", "purpose", "link", "rotate-every", "activate-at", "deactivate-at"} {
 		c.MarkFlagsMutuallyExclusive("next-version", ofKey)
 	}
@@ -154,8 +154,8 @@ func checkMaterial(e *cli.Env, algorithm string, material []byte) error {
 }
 
 // wrapHere makes an import key and wraps the material of a file to it.
-func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.ImportKeyRequest, path, form string) error {
-	material, err := readMaterial(e, path)
+func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.ImportKeyRequest, path, form string, u *cli.Unlocker) error {
+	material, err := readMaterial(e, path, u)
 	if err != nil {
 		return err
 	}
@@ -178,6 +178,7 @@ func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.Imp
 
 func wrapForImport(e *cli.Env) *cobra.Command {
 	var to, in, out, algorithm, fingerprint string
+	var unlocker cli.Unlocker
 	c := &cobra.Command{
 		Use: "wrap-for-import", Short: "Wrap key material to an import key, locally and offline", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -192,7 +193,7 @@ func wrapForImport(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return noImportKey(err)
 			}
-			material, err := readMaterial(e, in)
+			material, err := readMaterial(e, in, &unlocker)
 			if err != nil {
 				return err
 			}
@@ -213,10 +214,11 @@ func wrapForImport(e *cli.Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&to, "to", "", "`file` with the public import key, as PEM")
-	c.Flags().StringVar(&in, "in", "", "`file` with the private key (PEM or PKCS#8 DER) or the raw secret; - is stdin")
+	c.Flags().StringVar(&in, "in", "", "`file` with the private key (PEM, DER, PKCS #12, JWK or OpenSSH) or the raw secret; - is stdin")
 	c.Flags().StringVar(&out, "out", "", "output `file` for the wrapped material; - is stdout")
 	c.Flags().StringVar(&algorithm, "algorithm", "", "check first that the material is a key for this algorithm; a failed import would use up the import key")
 	fingerprintFlag(c, &fingerprint)
+	unlocker.Flag(c)
 	cli.Complete(c, "algorithm", cli.AlgorithmNames()...)
 	cli.Required(c, "to", "in", "out")
 	return c
@@ -257,16 +259,11 @@ func compared(e *cli.Env, ctx context.Context, spki []byte, path, given string) 
 
 // wrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
 func wrapTo(spki, material []byte) ([]byte, error) {
-	key, _ := x509.ParsePKIXPublicKey(spki) // nil for an unknown algorithm, which the error would name by its OID
-	switch key := key.(type) {
-	case *rsa.PublicKey:
-		return keywrap.WrapRSA(key, material)
-	case *ecdsa.PublicKey:
-		if point, err := key.ECDH(); err == nil && point.Curve() == ecdh.P256() {
-			return keywrap.WrapECDH(point, material)
-		}
+	wrapped, err := cli.WrapTo(spki, material)
+	if errors.Is(err, cli.ErrNotWrappingKey) {
+		return nil, noImportKey(err)
 	}
-	return nil, noImportKey(errors.New("it is neither an RSA key nor a P-256 key"))
+	return wrapped, err
 }
 
 func noImportKey(err error) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // sec1 is what openssl ecparam -genkey writes.
@@ -139,11 +140,12 @@ func takes(alg hsm.Algorithm, file []byte) error {
 	if !bytes.HasPrefix(file, []byte("openssh-key-v1")) {
 		return soft.CheckImport(alg, asPKCS8(file))
 	}
-	der, err := pkcs8Of(&pem.Block{Type: "OPENSSH PRIVATE KEY", Bytes: file})
+	plain, err := textfile.Unpack(pem.EncodeToMemory(&pem.Block{Type: "OPENSSH PRIVATE KEY", Bytes: file}), nil)
 	if err != nil {
 		return err
 	}
-	return soft.CheckImport(alg, der)
+	block, _ := pem.Decode(plain)
+	return soft.CheckImport(alg, block.Bytes)
 }
 
 func openssl(t *testing.T, in []byte, args ...string) []byte {

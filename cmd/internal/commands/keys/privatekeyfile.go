@@ -3,18 +3,15 @@ package keys
 import (
 	"bytes"
 	"crypto"
-	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"golang.org/x/crypto/cryptobyte"
 	casn1 "golang.org/x/crypto/cryptobyte/asn1"
-	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -25,15 +22,23 @@ const pkcs8Advice = "PEM \"PRIVATE KEY\" (openssl pkey -in FILE)"
 
 // readMaterial reads a key file down to what is wrapped: PKCS#8 DER of a private key in any form that tools write, any other file as it is. The caller
 // wipes it.
-func readMaterial(e *cli.Env, path string) ([]byte, error) {
+func readMaterial(e *cli.Env, path string, unlocker *cli.Unlocker) ([]byte, error) {
 	if path == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin) {
 		return nil, cli.BadArgument("a terminal would show the key as it is typed", "name its file, or pipe it into this command")
 	}
-	file, err := e.ReadInput(path, maxMaterial, "one private key, or the raw secret")
+	packed, err := e.ReadInput(path, maxMaterial, "one private key, or the raw secret")
+	if err != nil {
+		return nil, err
+	}
+	defer clear(packed)
+	file, err := unlocker.Unpack(e, path, packed)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(file)
+	if secret, _ := pem.Decode(file); secret != nil && secret.Type == textfile.SecretBlock && !bytes.Equal(file, packed) {
+		return secret.Bytes, nil
+	}
 	if len(file) == 0 {
 		return nil, cli.BadArgument("the input is empty", "one private key, or the raw secret")
 	}
@@ -82,12 +87,6 @@ func privateBlock(file []byte) (*pem.Block, error) {
 
 // pkcs8Of takes a private key out of its PEM block.
 func pkcs8Of(block *pem.Block) ([]byte, error) {
-	if _, encrypted := block.Headers["DEK-Info"]; encrypted || block.Type == "ENCRYPTED PRIVATE KEY" {
-		return nil, cli.BadArgument("the private key is encrypted with a password", "openssl pkey -in FILE, piped into this command")
-	}
-	if block.Type == "OPENSSH PRIVATE KEY" {
-		return pkcs8OfSSH(block)
-	}
 	if bytes.Contains(block.Bytes, cli.PrimeField) {
 		return nil, cli.BadArgument(cli.ExplicitCurve, "openssl ec -in FILE -param_enc named_curve, piped into this command")
 	}
@@ -99,38 +98,8 @@ func pkcs8Of(block *pem.Block) ([]byte, error) {
 	return der, nil
 }
 
-var errMixed = cli.BadArgument("the public key in the file does not match the private key", "the file as ssh-keygen wrote it")
-
 // errUnreadable does not say why: the cause may show what it read.
 var errUnreadable = cli.BadArgument("the private key cannot be read", pkcs8Advice)
-
-// pkcs8OfSSH takes what ssh-keygen writes, for Ed25519 in no other form.
-func pkcs8OfSSH(block *pem.Block) ([]byte, error) {
-	key, err := ssh.ParseRawPrivateKey(pem.EncodeToMemory(block))
-	if missing := (*ssh.PassphraseMissingError)(nil); errors.As(err, &missing) {
-		return nil, cli.BadArgument("the private key is encrypted with a passphrase", "a copy without one: ssh-keygen -p -N '' -f COPY")
-	}
-	if ed, ok := key.(*ed25519.PrivateKey); ok {
-		if key = *ed; !ed.Equal(ed25519.NewKeyFromSeed(ed.Seed())) {
-			return nil, errMixed
-		}
-	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, errUnreadable
-	}
-	var file struct {
-		Cipher, KDF, Options string
-		Keys                 uint32
-		Public, Private      []byte
-	}
-	if signer, err := ssh.NewSignerFromKey(key); err != nil || ssh.Unmarshal(bytes.TrimPrefix(block.Bytes, []byte("openssh-key-v1\x00")), &file) != nil ||
-		!bytes.Equal(signer.PublicKey().Marshal(), file.Public) {
-		clear(der)
-		return nil, errMixed
-	}
-	return der, nil
-}
 
 func isPKCS8(der []byte) bool {
 	rest := cryptobyte.String(der)

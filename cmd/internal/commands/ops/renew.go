@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -101,6 +102,9 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		}
 		if cli.SameFile(present.key, present.certificate) {
 			return cli.BadArgument("the certificate and key are in one file, but renewal needs separate files", "--out DIR")
+		}
+		if _, err := textfile.ReadKeyPair(present.certificate, present.key, ""); errors.Is(err, textfile.ErrLocked) {
+			return cli.BadArgument("the key is encrypted, and renewal would replace it with one that is not", "--out DIR, and encrypt the new key")
 		}
 		if err := replaceable(path); err != nil { // before there is another certificate, which nobody could use
 			return cli.BadArgument(err.Error(), "--out DIR")

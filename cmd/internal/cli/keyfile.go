@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"crypto/ecdh"
+	"crypto/ecdsa"
+	"crypto/rsa"
+	"crypto/x509"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// Unlocker opens the files that a command is given, and asks for a passphrase where one is needed.
+type Unlocker struct{ file string }
+
+// Flag adds --passphrase-file.
+func (u *Unlocker) Flag(c *cobra.Command) {
+	c.Flags().StringVar(&u.file, "passphrase-file", "",
+		"`file` (mode 0600) with the passphrase of an encrypted key or a PKCS #12 file (default: ask on the terminal)")
+}
+
+// Unpack is textfile.Unpack for the content of the file at path. The caller wipes the result.
+func (u *Unlocker) Unpack(e *Env, path string, file []byte) ([]byte, error) {
+	var unread error
+	plain, err := textfile.Unpack(file, func() (secret []byte, _ error) {
+		secret, unread = u.passphrase(e, path)
+		return secret, unread
+	})
+	if err != nil && unread == nil {
+		return nil, BadArgument(path+": "+err.Error(), "")
+	}
+	return plain, err
+}
+
+func (u *Unlocker) passphrase(e *Env, path string) ([]byte, error) {
+	if u.file != "" {
+		content, err := wholefile.ReadPrivate(u.file, textfile.MaxPassphrase)
+		if err != nil {
+			return nil, BadArgument("--passphrase-file: "+err.Error(), "")
+		}
+		return textfile.Secret(content), nil
+	}
+	secret, err := terminal.Secret(e.Ctx, "Passphrase of "+path)
+	if kind.Of(err) == kind.InvalidArgument {
+		return nil, BadArgument(path+" is encrypted with a password, and there is no terminal to ask on", "--passphrase-file FILE")
+	}
+	return secret, err
+}
+
+// ErrNotWrappingKey is returned by WrapTo for a public key of another type.
+var ErrNotWrappingKey = errors.New("it is neither an RSA key nor a P-256 key")
+
+// WrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
+func WrapTo(spki, material []byte) ([]byte, error) {
+	key, _ := x509.ParsePKIXPublicKey(spki) // nil for an unknown algorithm, which the error would name by its OID
+	switch key := key.(type) {
+	case *rsa.PublicKey:
+		return keywrap.WrapRSA(key, material)
+	case *ecdsa.PublicKey:
+		if point, err := key.ECDH(); err == nil && point.Curve() == ecdh.P256() {
+			return keywrap.WrapECDH(point, material)
+		}
+	}
+	return nil, ErrNotWrappingKey
+}

@@ -1,0 +1,282 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/smallstep/pkcs7"
+	"github.com/youmark/pkcs8"
+	"software.sslmate.com/src/go-pkcs12"
+)
+
+// Passphrase returns the passphrase of a file, which the caller wipes. It is called only if the file needs one. nil: there is none.
+type Passphrase func() ([]byte, error)
+
+var (
+	// ErrLocked is returned for an encrypted file if there is no passphrase.
+	ErrLocked = errors.New("encrypted with a password")
+	// ErrPassphrase is returned if the passphrase does not decrypt a file.
+	ErrPassphrase = errors.New("the passphrase is wrong")
+)
+
+// The starts of files in DER, in hexadecimal.
+var (
+	startPKCS12    = regexp.MustCompile(`^30(80|82....|83......)02010330`)
+	startPKCS7     = regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`)
+	startEncrypted = regexp.MustCompile(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`) // a scheme of PKCS #5 or PKCS #12
+)
+
+func starts(file []byte, pattern *regexp.Regexp) bool {
+	head := hex.AppendEncode(nil, file[:min(len(file), 32)])
+	defer clear(head)
+	return pattern.Match(head)
+}
+
+// Unpack returns the content of a container as PEM blocks without encryption: PKCS #7, PKCS #12, an encrypted private key, an OpenSSH
+// private key or a JSON Web Key. The certificates of a container are ordered as a chain. It returns a copy of any other
+// file, unchanged. The caller wipes the result.
+func Unpack(file []byte, passphrase Passphrase) ([]byte, error) {
+	blocks, packed, err := unpack(file, passphrase)
+	defer wipe(blocks)
+	if err != nil {
+		return nil, err
+	}
+	if !packed {
+		return bytes.Clone(file), nil
+	}
+	return encode(blocks), nil
+}
+
+func encode(blocks []*pem.Block) []byte {
+	size := 0
+	for _, block := range blocks {
+		size += 2*len(block.Bytes) + 256
+	}
+	text := make([]byte, 0, size) // a buffer that grows would leave copies of a secret behind
+	for _, block := range blocks {
+		one := pem.EncodeToMemory(block)
+		text = append(text, one...)
+		clear(one)
+	}
+	return text
+}
+
+func unpack(file []byte, passphrase Passphrase) (all []*pem.Block, packed bool, err error) {
+	switch {
+	case starts(file, startPKCS12):
+		all, err = openPKCS12(file, passphrase)
+	case starts(file, startPKCS7):
+		all, err = openPKCS7(file)
+	case starts(file, startEncrypted):
+		all, err = openPKCS8(file, passphrase)
+	case isJWK(file):
+		all, err = openJWK(file)
+	default:
+		return unpackPEM(file, passphrase)
+	}
+	return all, true, err
+}
+
+func unpackPEM(file []byte, passphrase Passphrase) (all []*pem.Block, packed bool, err error) {
+	blocks, _ := PEM(file) // the caller's parser reports a damaged file
+	defer wipe(blocks)
+	for _, block := range blocks {
+		var inside []*pem.Block
+		switch {
+		case isPKCS7(block):
+			inside, err = openPKCS7(block.Bytes)
+		case block.Type == "PKCS12":
+			inside, err = openPKCS12(block.Bytes, passphrase)
+		case block.Type == "ENCRYPTED PRIVATE KEY":
+			inside, err = openPKCS8(block.Bytes, passphrase)
+		case block.Type == "OPENSSH PRIVATE KEY":
+			inside, err = openSSH(block, passphrase)
+		case block.Headers["DEK-Info"] != "":
+			inside, err = openRFC1423(block, passphrase)
+		default:
+			all = append(all, &pem.Block{Type: block.Type, Headers: block.Headers, Bytes: bytes.Clone(block.Bytes)})
+			continue
+		}
+		if all, packed = append(all, inside...), true; err != nil {
+			break
+		}
+	}
+	return all, packed, err
+}
+
+// ask returns the passphrase for what a file holds. cure is the command that decrypts it.
+func (p Passphrase) ask(what, cure string) ([]byte, error) {
+	if p == nil {
+		return nil, fmt.Errorf("%s is %w; to decrypt it: %s", what, ErrLocked, cure)
+	}
+	return p()
+}
+
+func keyBlock(key crypto.PrivateKey) ([]*pem.Block, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, errors.New("the private key cannot be read: it is damaged, or of an unsupported type")
+	}
+	return []*pem.Block{{Type: "PRIVATE KEY", Bytes: der}}, nil
+}
+
+func certificateBlocks(all []*x509.Certificate) (blocks []*pem.Block) {
+	for _, c := range AsChain(all) {
+		blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: bytes.Clone(c.Raw)})
+	}
+	return blocks
+}
+
+// AsChain orders certificates so that each is followed by its issuer, and removes duplicates. It keeps the order of those that do not form
+// exactly one chain. It compares names and key identifiers, and verifies nothing.
+func AsChain(given []*x509.Certificate) []*x509.Certificate {
+	var all []*x509.Certificate
+	seen := map[string]bool{}
+	for _, c := range given {
+		if !seen[string(c.Raw)] {
+			all, seen[string(c.Raw)] = append(all, c), true
+		}
+	}
+	const longest = 16 // more are a bundle of roots
+	if len(all) > longest {
+		return all
+	}
+	issued := func(parent, c *x509.Certificate) bool {
+		unnamed := len(c.AuthorityKeyId) == 0 || len(parent.SubjectKeyId) == 0
+		return bytes.Equal(c.RawIssuer, parent.RawSubject) && (unnamed || bytes.Equal(c.AuthorityKeyId, parent.SubjectKeyId))
+	}
+	for _, first := range all {
+		chain := []*x509.Certificate{first}
+		for len(chain) < len(all) {
+			at := slices.IndexFunc(all, func(c *x509.Certificate) bool { return !slices.Contains(chain, c) && issued(c, chain[len(chain)-1]) })
+			if at < 0 {
+				break
+			}
+			chain = append(chain, all[at])
+		}
+		if len(chain) == len(all) {
+			return chain
+		}
+	}
+	return all
+}
+
+// damaged turns a library's panic into an error. The libraries for PKCS #7 and PKCS #8 index their input without checking its length.
+func damaged(what string, err *error) {
+	if recover() != nil {
+		*err = fmt.Errorf("%s is damaged or cut off", what)
+	}
+}
+
+// isPKCS7 also looks at the content, because Windows labels it CERTIFICATE.
+func isPKCS7(block *pem.Block) bool {
+	return block.Type == "PKCS7" || block.Type == "CMS" || starts(block.Bytes, startPKCS7)
+}
+
+// WithoutPKCS7 replaces each block of PKCS #7 with its certificates. It is for a server, which must not run a key derivation whose cost
+// a caller chooses, and so cannot call Unpack.
+func WithoutPKCS7(blocks []*pem.Block) (all []*pem.Block, err error) {
+	for _, block := range blocks {
+		inside := []*pem.Block{block}
+		if isPKCS7(block) {
+			if inside, err = openPKCS7(block.Bytes); err != nil {
+				return nil, err
+			}
+		}
+		all = append(all, inside...)
+	}
+	return all, nil
+}
+
+func openPKCS7(der []byte) (_ []*pem.Block, err error) {
+	defer damaged("the PKCS #7 data", &err)
+	bundle, err := pkcs7.Parse(der)
+	switch {
+	case err != nil && strings.HasPrefix(err.Error(), "x509:"):
+		return nil, fmt.Errorf("a certificate in the PKCS #7 data cannot be read: %w", err)
+	case err != nil:
+		return nil, errors.New("the PKCS #7 data is damaged or cut off; check it with: openssl pkcs7 -print_certs")
+	case len(bundle.Certificates) == 0:
+		return nil, errors.New("the PKCS #7 data has no certificates")
+	}
+	return certificateBlocks(bundle.Certificates), nil
+}
+
+const curePKCS12 = "openssl pkcs12 -in FILE -noenc"
+
+func openPKCS12(der []byte, passphrase Passphrase) ([]*pem.Block, error) {
+	blocks, err := decodePKCS12(der, "")
+	if errors.Is(err, ErrPassphrase) {
+		secret, unasked := passphrase.ask("the PKCS #12 file", curePKCS12)
+		if unasked != nil {
+			return nil, unasked
+		}
+		defer clear(secret)
+		return decodePKCS12(der, string(secret))
+	}
+	return blocks, err
+}
+
+func decodePKCS12(der []byte, password string) (_ []*pem.Block, err error) {
+	defer damaged("the PKCS #12 file", &err)
+	key, own, others, err := pkcs12.DecodeChain(der, password)
+	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
+		return nil, fmt.Errorf("%w, or the PKCS #12 file is damaged", ErrPassphrase)
+	}
+	if err == nil {
+		blocks, err := keyBlock(key)
+		return append(blocks, certificateBlocks(append([]*x509.Certificate{own}, others...))...), err
+	}
+	if trusted, notJava := pkcs12.DecodeTrustStore(der, password); notJava == nil && len(trusted) > 0 {
+		return certificateBlocks(trusted), nil
+	}
+	return nil, fmt.Errorf("the PKCS #12 file cannot be read (%.120s); it must have one private key with its certificates, or be a Java "+
+		"trust store. Convert any other with: %s", DERError(err), curePKCS12)
+}
+
+const cureKey = "openssl pkey -in FILE"
+
+func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
+	secret, err := passphrase.ask("the private key", cureKey)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(secret)
+	defer damaged("the encrypted private key", &err)
+	registerPBKDF2()
+	key, _, err := pkcs8.ParsePrivateKey(der, secret)
+	switch {
+	case err == nil:
+		return keyBlock(key)
+	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"): // the library has no sentinel, and cannot tell the two apart
+		return nil, fmt.Errorf("%w, or the key is not RSA, Ed25519, X25519 or on a NIST curve; decrypt such a key with: %s",
+			ErrPassphrase, cureKey)
+	}
+	return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%.120s); decrypt it with: %s", err, cureKey)
+}
+
+// openRFC1423 reads what openssl genrsa -aes256 wrote before version 3. Many existing CAs keep their key in this form.
+func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
+	secret, err := passphrase.ask("the private key", cureKey)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(secret)
+	der, err := x509.DecryptPEMBlock(block, secret) //nolint:staticcheck // its padding oracle needs a remote caller, and this is a local file
+	if err != nil && !errors.Is(err, x509.IncorrectPasswordError) {
+		return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%w); decrypt it with: %s", err, cureKey)
+	}
+	if err != nil || !isSequence(der) { // a wrong passphrase gives good padding once in 256 tries
+		clear(der)
+		return nil, ErrPassphrase
+	}
+	return []*pem.Block{{Type: block.Type, Bytes: der}}, nil
+}

@@ -1,0 +1,82 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/go-jose/go-jose/v4"
+)
+
+// SecretBlock is the type of the block in which Unpack returns a symmetric JSON Web Key.
+const SecretBlock = "SECRET KEY"
+
+var jwkStart = regexp.MustCompile(`(?s)^\s*\{.*"kty"\s*:`)
+
+func isJWK(file []byte) bool {
+	text := Unmarked(file)
+	defer clear(text)
+	return jwkStart.Match(text)
+}
+
+// openJWK reads a key (RFC 7517), or a set with exactly one. A public key with a chain (x5c) becomes that chain.
+func openJWK(file []byte) ([]*pem.Block, error) {
+	text := Unmarked(file)
+	defer clear(text)
+	var set struct{ Keys []json.RawMessage }
+	if err := json.Unmarshal(text, &set); err != nil { // its error may quote the secret
+		return nil, errors.New("the JSON Web Key is not valid JSON, or the file has more than one")
+	}
+	for _, one := range set.Keys {
+		defer clear(one)
+	}
+	if len(set.Keys) > 1 {
+		return nil, fmt.Errorf("the JSON Web Key Set has %d keys; choose one with: jq '.keys[] | select(.kid == \"KID\")' FILE", len(set.Keys))
+	} else if len(set.Keys) == 1 {
+		text = set.Keys[0]
+	}
+	var jwk jose.JSONWebKey
+	if err := jwk.UnmarshalJSON(text); err != nil {
+		why, own := strings.CutPrefix(err.Error(), "go-jose/go-jose: ")
+		if !own {
+			why = "a member is malformed"
+		}
+		return nil, fmt.Errorf("the JSON Web Key cannot be read (%.120s); RSA, P-256, P-384, P-521, Ed25519 and oct keys are supported", why)
+	}
+	if secret, is := jwk.Key.([]byte); is {
+		return []*pem.Block{{Type: SecretBlock, Bytes: secret}}, nil
+	}
+	if !jwk.IsPublic() {
+		if mismatched(jwk) {
+			return nil, errMixed
+		}
+		blocks, err := keyBlock(jwk.Key)
+		return append(blocks, certificateBlocks(jwk.Certificates)...), err
+	}
+	if len(jwk.Certificates) > 0 { // the library has compared the first with the key
+		return certificateBlocks(jwk.Certificates), nil
+	}
+	der, err := x509.MarshalPKIXPublicKey(jwk.Key)
+	return []*pem.Block{{Type: "PUBLIC KEY", Bytes: der}}, err
+}
+
+// mismatched reports whether the public members belong to another key than the private one. For RSA the library checks that.
+func mismatched(jwk jose.JSONWebKey) bool {
+	switch key := jwk.Key.(type) {
+	case ed25519.PrivateKey:
+		return !bytes.Equal(key, ed25519.NewKeyFromSeed(key.Seed()))
+	case *ecdsa.PrivateKey:
+		scalar, err := key.Bytes()
+		defer clear(scalar)
+		derived, bad := ecdsa.ParseRawPrivateKey(key.Curve, scalar)
+		return err != nil || bad != nil || !derived.PublicKey.Equal(&key.PublicKey)
+	}
+	return false
+}

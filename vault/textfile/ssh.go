@@ -1,0 +1,92 @@
+package textfile
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+)
+
+var errMixed = errors.New("the public key in the file does not match the private key")
+
+// openSSH reads what ssh-keygen writes.
+func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
+	text := pem.EncodeToMemory(block)
+	defer clear(text)
+	key, err := ssh.ParseRawPrivateKey(text)
+	if errors.As(err, new(*ssh.PassphraseMissingError)) {
+		secret, unasked := passphrase.ask("the private key", "ssh-keygen -p -N '' -f COPY")
+		if unasked != nil {
+			return nil, unasked
+		}
+		defer clear(secret)
+		if key, err = ssh.ParseRawPrivateKeyWithPassphrase(text, secret); errors.Is(err, x509.IncorrectPasswordError) {
+			return nil, ErrPassphrase
+		}
+	}
+	if err != nil { // its text may show what it read
+		return nil, errors.New("the OpenSSH private key cannot be read: it is damaged, belongs to a security key, or has a cipher other " +
+			"than aes256-ctr and aes256-cbc; check it with: ssh-keygen -y -f FILE")
+	}
+	if ed, is := key.(*ed25519.PrivateKey); is {
+		if key = *ed; !ed.Equal(ed25519.NewKeyFromSeed(ed.Seed())) {
+			return nil, errMixed
+		}
+	}
+	var outside struct {
+		Cipher, KDF, Options string
+		Keys                 uint32
+		Public               []byte
+		Rest                 []byte `ssh:"rest"`
+	}
+	signer, err := ssh.NewSignerFromKey(key)
+	if err != nil || ssh.Unmarshal(bytes.TrimPrefix(block.Bytes, []byte("openssh-key-v1\x00")), &outside) != nil ||
+		!bytes.Equal(signer.PublicKey().Marshal(), outside.Public) {
+		return nil, errMixed
+	}
+	return keyBlock(key)
+}
+
+const beginSSH2, endSSH2 = "---- BEGIN SSH2 PUBLIC KEY ----", "---- END SSH2 PUBLIC KEY ----"
+
+// OpenSSHLine returns a public key in the format of RFC 4716, which PuTTY and commercial servers write, as a line of authorized_keys.
+// It returns any other file as Unmarked does.
+func OpenSSHLine(file []byte) ([]byte, error) {
+	text := Unmarked(file)
+	before, rest, found := strings.Cut(strings.ReplaceAll(string(text), "\u00a0", " "), beginSSH2) // a web page may have changed the spaces
+	if !found {
+		return text, nil
+	}
+	inside, after, ended := strings.Cut(rest, endSSH2)
+	if !ended {
+		return nil, errors.New("the SSH public key (RFC 4716) is cut off; copy it again, with its BEGIN and END lines")
+	}
+	if outside := before + after; strings.Contains(outside, "BEGIN ") || strings.Contains(outside, " AAAA") {
+		return nil, errors.New("the file must contain one key and nothing else")
+	}
+	var body strings.Builder
+	continued := false // §3.3: a header has a colon, and continues after a backslash
+	for _, line := range strings.FieldsFunc(inside, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		line = strings.TrimSpace(line)
+		if continued || strings.Contains(line, ":") {
+			continued = strings.HasSuffix(line, `\`)
+			continue
+		}
+		body.WriteString(line)
+	}
+	wire, err := base64.StdEncoding.DecodeString(body.String())
+	if err != nil {
+		return nil, errors.New("the SSH public key (RFC 4716) is damaged: it is not valid base64")
+	}
+	key, err := ssh.ParsePublicKey(wire)
+	if err != nil {
+		return nil, fmt.Errorf("the SSH public key (RFC 4716) cannot be read: %.120q", err)
+	}
+	return ssh.MarshalAuthorizedKey(key), nil
+}
