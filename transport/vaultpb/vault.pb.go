@@ -16496,6 +16496,7 @@ type Issuer struct {
 	Warnings          []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                                             // warnings about the issuing version, and about compromised versions that are not revoked
 	TrustingRules     []string               `protobuf:"bytes,9,rep,name=trusting_rules,json=trustingRules,proto3" json:"trusting_rules,omitempty"`              // trust rules of this cluster that admit clients of one of its versions; omitted from lists
 	TrustingProviders []string               `protobuf:"bytes,10,rep,name=trusting_providers,json=trustingProviders,proto3" json:"trusting_providers,omitempty"` // providers whose servers this cluster verifies with one of its versions; omitted from lists
+	Imported          bool                   `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                                           // a version of the key was imported, so a copy outside the cluster can issue without a record
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -16600,6 +16601,13 @@ func (x *Issuer) GetTrustingProviders() []string {
 	return nil
 }
 
+func (x *Issuer) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 type IssuerCertificate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -16613,6 +16621,7 @@ type IssuerCertificate struct {
 	Usages        []string `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
 	PathLength    *uint32  `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: unlimited
 	Warning       string   `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // human-readable: the most serious problem with this version or its chain; empty: no problem
+	Imported      bool     `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                            // this version of the key was imported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16717,16 +16726,23 @@ func (x *IssuerCertificate) GetWarning() string {
 	return ""
 }
 
+func (x *IssuerCertificate) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 // Template defines what may be issued. To allow its use, grant key.issue with the context template=NAME.
 type Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Patterns of allowed names. For x509: dns:*.example.com, dns:**.example.com, ip:10.0.0.0/8, email:{user}@example.com,
 	// uri:spiffe://example.com/ns/*, cn:Example *. For ssh: user:{user}, or host:*.example.com and ip:10.0.0.0/8. For jwt: sub:{user} and
-	// aud:https://api.example.com.
+	// aud:https://api.example.com. An x509 template can have a pattern for each kind of name in IssueX509Request.
 	Names     []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	Usages    []string `protobuf:"bytes,3,rep,name=usages,proto3" json:"usages,omitempty"`        // for x509: server, client, code, email; for ssh: extensions, such as permit-pty
-	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes (O, OU, C, ST, L); for ssh: critical options; for jwt: claims
+	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes, such as O, which may repeat; for ssh: critical options; for jwt: claims
 	Policies  []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`    // for x509: object identifiers of certificate policies
 	Wildcards bool     `protobuf:"varint,6,opt,name=wildcards,proto3" json:"wildcards,omitempty"` // allows wildcard certificates, such as *.example.com
 	// Default lifetime; absent: 30 days for x509, 8 hours for ssh, 15 minutes for jwt, or max_life if that is shorter.
@@ -17155,6 +17171,135 @@ func (x *ListIssuersReply) GetIndex() uint64 {
 	return 0
 }
 
+type CheckIssuerRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // name of the planned key
+	Issues string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"` // x509, ssh or jwt
+	Class  string                 `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`   // empty: standard
+	Url    string                 `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`       // as in SetIssuerRequest; empty: not published
+	// The planned call of IssueAuthority; its key and csr are ignored. Without a name, it stands for a call of RequestCertificate.
+	Certificate   *IssueAuthorityRequest `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Chain         string                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"` // instead of certificate, for a key that will be imported: its chain, as in SetIssuerRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerRequest) Reset() {
+	*x = CheckIssuerRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerRequest) ProtoMessage() {}
+
+func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
+func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+}
+
+func (x *CheckIssuerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetIssues() string {
+	if x != nil {
+		return x.Issues
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetCertificate() *IssueAuthorityRequest {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *CheckIssuerRequest) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+type CheckIssuerReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerReply) Reset() {
+	*x = CheckIssuerReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerReply) ProtoMessage() {}
+
+func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
+func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+}
+
+func (x *CheckIssuerReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type SetIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -17167,7 +17312,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17179,7 +17324,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17192,7 +17337,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -17234,7 +17379,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17246,7 +17391,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17259,7 +17404,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -17294,7 +17439,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17306,7 +17451,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17319,7 +17464,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -17346,14 +17491,14 @@ func (x *DeleteTemplateRequest) GetTemplate() string {
 type RequestCertificateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and any of O, OU, C, ST, L
+	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and attributes such as O, OU, C and DC, which may repeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17365,7 +17510,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17378,7 +17523,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -17405,7 +17550,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17417,7 +17562,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17430,7 +17575,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -17453,7 +17598,7 @@ type IssueAuthorityRequest struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                // name of the issuer that signs
 	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                  // the issuer whose primary version is certified; equal to name for a root CA; set either this or csr
 	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`                                  // PEM request of an external CA
-	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and any of O, OU, C, ST, L; empty: the subject of the csr
+	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and attributes such as O, OU, C and DC, which may repeat; empty: the subject of the csr
 	Life          *durationpb.Duration   `protobuf:"bytes,6,opt,name=life,proto3" json:"life,omitempty"`                                // absent: 10 years for a root CA, otherwise 3 years
 	PathLength    uint32                 `protobuf:"varint,7,opt,name=path_length,json=pathLength,proto3" json:"path_length,omitempty"` // maximum number of CA levels below it
 	Permitted     []string               `protobuf:"bytes,8,rep,name=permitted,proto3" json:"permitted,omitempty"`                      // name constraints (RFC 5280 §4.2.1.10): dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com
@@ -17467,7 +17612,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17479,7 +17624,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17492,7 +17637,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -17580,22 +17725,23 @@ func (x *IssueAuthorityRequest) GetUris() []string {
 }
 
 type IssueX509Request struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
-	Template      string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
-	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`          // PEM (PKCS #10); only its public key and names are used; set either this or key
-	Key           string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`          // a key of the cluster, whose primary version is certified
-	Names         []string               `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`      // dns:www.example.com, ip:10.1.2.3, email:…, uri:…, cn:…; empty: those of the csr
-	Life          *durationpb.Duration   `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
-	Shorten       bool                   `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
+	Template  string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
+	Csr       string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"` // PEM (PKCS #10); only its public key and names are used; set either this or key
+	Key       string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"` // a key of the cluster, whose primary version is certified
+	// dns:www.example.com, ip:10.1.2.3, email:…, uri:…, upn:…, cn:…, subject:O=…, dn:…, rid:…, other:OID;UTF8:…; empty: those of the csr
+	Names         []string             `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`
+	Life          *durationpb.Duration `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
+	Shorten       bool                 `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17607,7 +17753,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17620,7 +17766,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -17693,7 +17839,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17705,7 +17851,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17718,7 +17864,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -17776,7 +17922,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17788,7 +17934,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17801,7 +17947,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -17854,7 +18000,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17866,7 +18012,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17879,7 +18025,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -17944,7 +18090,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17956,7 +18102,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17969,7 +18115,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -18017,7 +18163,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18029,7 +18175,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18042,7 +18188,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -18073,7 +18219,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18085,7 +18231,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18098,7 +18244,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -18154,7 +18300,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18166,7 +18312,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18179,7 +18325,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -18204,20 +18350,23 @@ func (x *ListIssuedReply) GetIndex() uint64 {
 }
 
 type RevokeIssuedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Serial        string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
-	Certificate   string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
-	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RequestId   string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Serial      string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
+	Certificate string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
+	Cause       string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
+	Reason      string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
+	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
+	// is accepted, and stays on the CRL until the CA's certificate expires.
+	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18229,7 +18378,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18242,7 +18391,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -18287,6 +18436,13 @@ func (x *RevokeIssuedRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeIssuedRequest) GetImportedVersion() uint32 {
+	if x != nil {
+		return x.ImportedVersion
+	}
+	return 0
+}
+
 type GetPublishedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -18300,7 +18456,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18312,7 +18468,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18325,7 +18481,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -18360,7 +18516,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18372,7 +18528,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18385,7 +18541,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -18424,7 +18580,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18436,7 +18592,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18449,7 +18605,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *Custodian) GetName() string {
@@ -18505,7 +18661,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18517,7 +18673,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18530,7 +18686,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *RosterNode) GetId() string {
@@ -18564,7 +18720,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18576,7 +18732,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18589,7 +18745,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -18625,7 +18781,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18637,7 +18793,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18650,7 +18806,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -18745,7 +18901,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18757,7 +18913,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18770,7 +18926,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -18835,7 +18991,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18847,7 +19003,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18860,7 +19016,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -18910,7 +19066,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18922,7 +19078,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18935,7 +19091,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -18976,7 +19132,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18988,7 +19144,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19001,7 +19157,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -19037,7 +19193,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19049,7 +19205,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19062,7 +19218,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -19131,7 +19287,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19143,7 +19299,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19156,7 +19312,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -19183,7 +19339,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19195,7 +19351,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19208,7 +19364,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -19237,7 +19393,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19249,7 +19405,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19262,7 +19418,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -19305,7 +19461,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19317,7 +19473,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19330,7 +19486,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -19367,7 +19523,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19379,7 +19535,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19392,7 +19548,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -19444,7 +19600,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19456,7 +19612,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19469,7 +19625,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -19526,7 +19682,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19538,7 +19694,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19551,7 +19707,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -19594,7 +19750,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19606,7 +19762,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19619,7 +19775,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -19662,7 +19818,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19674,7 +19830,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19687,7 +19843,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -19728,7 +19884,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19740,7 +19896,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19753,7 +19909,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -19782,7 +19938,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19794,7 +19950,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19807,7 +19963,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -19849,7 +20005,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19861,7 +20017,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19874,7 +20030,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -19912,7 +20068,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19924,7 +20080,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19937,7 +20093,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -19993,7 +20149,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20005,7 +20161,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20018,7 +20174,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -20054,7 +20210,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20066,7 +20222,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20079,7 +20235,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -20122,7 +20278,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20134,7 +20290,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20147,7 +20303,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -20191,7 +20347,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20203,7 +20359,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20216,7 +20372,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -20266,7 +20422,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20278,7 +20434,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20291,7 +20447,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -20335,7 +20491,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20347,7 +20503,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20360,7 +20516,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -20408,7 +20564,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20420,7 +20576,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20433,7 +20589,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -20459,7 +20615,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20471,7 +20627,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20484,7 +20640,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -20504,7 +20660,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20516,7 +20672,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20529,7 +20685,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -20556,7 +20712,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20568,7 +20724,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20581,7 +20737,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -20625,7 +20781,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20637,7 +20793,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20650,7 +20806,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *Ceremony) GetId() string {
@@ -20799,7 +20955,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20811,7 +20967,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20824,7 +20980,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -20874,7 +21030,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20886,7 +21042,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20899,7 +21055,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -20944,7 +21100,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20956,7 +21112,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20969,7 +21125,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -21024,7 +21180,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21036,7 +21192,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21049,7 +21205,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -21079,7 +21235,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21091,7 +21247,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21104,7 +21260,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -21150,7 +21306,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21162,7 +21318,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21175,7 +21331,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 type GetRostersReply struct {
@@ -21192,7 +21348,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21204,7 +21360,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21217,7 +21373,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -21264,7 +21420,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21276,7 +21432,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21289,7 +21445,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -21309,7 +21465,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21321,7 +21477,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21334,7 +21490,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -21366,7 +21522,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21378,7 +21534,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21391,7 +21547,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *NodeView) GetNode() string {
@@ -21446,7 +21602,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21458,7 +21614,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21471,7 +21627,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -21502,7 +21658,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21514,7 +21670,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21527,7 +21683,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -23085,7 +23241,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x90\x03\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xac\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -23097,7 +23253,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bwarnings\x18\b \x03(\tR\bwarnings\x12%\n" +
 	"\x0etrusting_rules\x18\t \x03(\tR\rtrustingRules\x12-\n" +
 	"\x12trusting_providers\x18\n" +
-	" \x03(\tR\x11trustingProviders\"\xd0\x02\n" +
+	" \x03(\tR\x11trustingProviders\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimported\"\xec\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -23110,7 +23267,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vpath_length\x18\t \x01(\rH\x00R\n" +
 	"pathLength\x88\x01\x01\x12\x18\n" +
 	"\awarning\x18\n" +
-	" \x01(\tR\awarningB\x0e\n" +
+	" \x01(\tR\awarning\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimportedB\x0e\n" +
 	"\f_path_length\"\xb7\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -23147,7 +23305,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10ListIssuersReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuerR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"z\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x01\n" +
+	"\x12CheckIssuerRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\tR\x05class\x12\x10\n" +
+	"\x03url\x18\x04 \x01(\tR\x03url\x12J\n" +
+	"\vcertificate\x18\x05 \x01(\v2(.conclave.vault.v1.IssueAuthorityRequestR\vcertificate\x12\x14\n" +
+	"\x05chain\x18\x06 \x01(\tR\x05chain\"(\n" +
+	"\x10CheckIssuerReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"z\n" +
 	"\x10SetIssuerRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -23243,7 +23410,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListIssuedReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuedR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xb0\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xdb\x01\n" +
 	"\x13RevokeIssuedRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -23251,7 +23418,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x14\n" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"S\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12)\n" +
+	"\x10imported_version\x18A \x01(\rR\x0fimportedVersion\"S\n" +
 	"\x13GetPublishedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
@@ -23670,11 +23838,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vEnrolFactor\x12%.conclave.vault.v1.EnrolFactorRequest\x1a#.conclave.vault.v1.EnrolFactorReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:enrol\x12\x83\x01\n" +
 	"\x0eAddSecurityKey\x12(.conclave.vault.v1.AddSecurityKeyRequest\x1a\x1d.conclave.vault.v1.OrderReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/factor:addSecurityKey\x12~\n" +
 	"\fVerifyFactor\x12&.conclave.vault.v1.VerifyFactorRequest\x1a$.conclave.vault.v1.VerifyFactorReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/factor:verify\x12t\n" +
-	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xd4\x0e\n" +
+	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xdc\x0f\n" +
 	"\aIssuers\x12s\n" +
 	"\tGetIssuer\x12#.conclave.vault.v1.GetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/issuers/{name=**}\x12r\n" +
 	"\vListIssuers\x12%.conclave.vault.v1.ListIssuersRequest\x1a#.conclave.vault.v1.ListIssuersReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/issuers\x12z\n" +
-	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x86\x01\n" +
+	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x85\x01\n" +
+	"\vCheckIssuer\x12%.conclave.vault.v1.CheckIssuerRequest\x1a#.conclave.vault.v1.CheckIssuerReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/issuers/{name=**}:check\x12\x86\x01\n" +
 	"\vSetTemplate\x12%.conclave.vault.v1.SetTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"0\x82\xd3\xe4\x93\x02*:\x01*\"%/api/v1/issuers/{name=**}:setTemplate\x12\x8f\x01\n" +
 	"\x0eDeleteTemplate\x12(.conclave.vault.v1.DeleteTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"3\x82\xd3\xe4\x93\x02-:\x01*\"(/api/v1/issuers/{name=**}:deleteTemplate\x12\x9c\x01\n" +
 	"\x12RequestCertificate\x12,.conclave.vault.v1.RequestCertificateRequest\x1a*.conclave.vault.v1.RequestCertificateReply\",\x82\xd3\xe4\x93\x02&:\x01*\"!/api/v1/issuers/{name=**}:request\x12\x8f\x01\n" +
@@ -23736,7 +23905,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 282)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 284)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                    // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                   // 1: conclave.vault.v1.NodeAction
@@ -23954,150 +24123,152 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*IssuerReply)(nil),               // 213: conclave.vault.v1.IssuerReply
 	(*ListIssuersRequest)(nil),        // 214: conclave.vault.v1.ListIssuersRequest
 	(*ListIssuersReply)(nil),          // 215: conclave.vault.v1.ListIssuersReply
-	(*SetIssuerRequest)(nil),          // 216: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),        // 217: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),     // 218: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil), // 219: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),   // 220: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),     // 221: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),          // 222: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),           // 223: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),           // 224: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),             // 225: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),               // 226: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),          // 227: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),         // 228: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),           // 229: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),       // 230: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),       // 231: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),         // 232: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                 // 233: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                // 234: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),           // 235: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                    // 236: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),        // 237: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),            // 238: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),       // 239: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),         // 240: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                  // 241: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),         // 242: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),           // 243: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),              // 244: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),            // 245: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),       // 246: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),      // 247: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),      // 248: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),   // 249: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),        // 250: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),           // 251: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),        // 252: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),          // 253: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),               // 254: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),      // 255: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),        // 256: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),         // 257: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),   // 258: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),    // 259: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),               // 260: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),        // 261: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),     // 262: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),       // 263: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),             // 264: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                  // 265: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),              // 266: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),         // 267: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                      // 268: conclave.vault.v1.Deal
-	(*SealedShare)(nil),               // 269: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),              // 270: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),         // 271: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),           // 272: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),           // 273: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),             // 274: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                  // 275: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                // 276: conclave.vault.v1.ViewMember
-	(*Master)(nil),                    // 277: conclave.vault.v1.Master
-	nil,                               // 278: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                               // 279: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                               // 280: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                               // 281: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                               // 282: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                               // 283: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),     // 284: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 285: google.protobuf.Duration
+	(*CheckIssuerRequest)(nil),        // 216: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),          // 217: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),          // 218: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),        // 219: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),     // 220: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil), // 221: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),   // 222: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),     // 223: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),          // 224: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),           // 225: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),           // 226: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),             // 227: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),               // 228: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),          // 229: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),         // 230: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),           // 231: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),       // 232: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),       // 233: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),         // 234: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                 // 235: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                // 236: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),           // 237: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                    // 238: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),        // 239: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),            // 240: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),       // 241: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),         // 242: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                  // 243: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),         // 244: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),           // 245: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),              // 246: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),            // 247: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),       // 248: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),      // 249: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),      // 250: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),   // 251: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),        // 252: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),           // 253: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),        // 254: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),          // 255: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),               // 256: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),      // 257: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),        // 258: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),         // 259: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),   // 260: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),    // 261: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),               // 262: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),        // 263: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),     // 264: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),       // 265: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),             // 266: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                  // 267: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),              // 268: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),         // 269: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                      // 270: conclave.vault.v1.Deal
+	(*SealedShare)(nil),               // 271: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),              // 272: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),         // 273: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),           // 274: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),           // 275: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),             // 276: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                  // 277: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                // 278: conclave.vault.v1.ViewMember
+	(*Master)(nil),                    // 279: conclave.vault.v1.Master
+	nil,                               // 280: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                               // 281: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                               // 282: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                               // 283: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                               // 284: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                               // 285: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),     // 286: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 287: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	284, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	284, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	286, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	286, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	22,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	285, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	284, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	287, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	286, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	285, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	287, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	27,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	284, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	285, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	285, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	286, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	287, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	287, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	14,  // 12: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	14,  // 13: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	14,  // 14: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 15: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	22,  // 16: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	22,  // 17: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	284, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	284, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	285, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	286, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	286, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	287, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 21: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	284, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	285, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	286, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	287, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	39,  // 24: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	27,  // 25: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
 	27,  // 26: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	26,  // 27: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 28: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	284, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	286, // 29: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	28,  // 30: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	50,  // 31: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	22,  // 32: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	30,  // 33: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	284, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	285, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	284, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	284, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	284, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	284, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	284, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	284, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	284, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	284, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	284, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	284, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	286, // 34: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	287, // 35: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	286, // 36: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	286, // 37: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	286, // 38: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	286, // 39: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	286, // 40: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	286, // 41: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	286, // 42: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	286, // 43: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	286, // 44: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	286, // 45: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	35,  // 46: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	284, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	284, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	284, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	284, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	285, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	286, // 47: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	286, // 48: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	286, // 49: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	286, // 50: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	287, // 51: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	29,  // 52: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	31,  // 53: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	284, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	284, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	286, // 54: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	286, // 55: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	29,  // 56: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	284, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	284, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	286, // 57: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	286, // 58: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	36,  // 59: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	284, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	285, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	285, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	285, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	286, // 60: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	287, // 61: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	287, // 62: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	287, // 63: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	38,  // 64: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	285, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	287, // 65: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	39,  // 66: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	285, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	284, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	285, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	285, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	285, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	287, // 67: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	286, // 68: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	287, // 69: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	287, // 70: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	287, // 71: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	37,  // 72: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	37,  // 73: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	37,  // 74: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -24106,7 +24277,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	49,  // 77: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	49,  // 78: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	51,  // 79: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	284, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	286, // 80: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	56,  // 81: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	57,  // 82: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	59,  // 83: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -24132,120 +24303,120 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	76,  // 103: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	78,  // 104: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	80,  // 105: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	278, // 106: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	279, // 107: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	280, // 106: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	281, // 107: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	66,  // 108: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	280, // 109: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	282, // 109: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	66,  // 110: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	281, // 111: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	283, // 111: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	66,  // 112: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	282, // 113: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	284, // 113: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	66,  // 114: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	84,  // 115: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	284, // 116: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	284, // 117: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	241, // 118: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	245, // 119: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	286, // 116: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	286, // 117: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	243, // 118: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	247, // 119: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	51,  // 120: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	83,  // 121: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	284, // 122: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	286, // 122: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	85,  // 123: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	285, // 124: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	284, // 125: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	284, // 126: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	285, // 127: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	284, // 128: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	284, // 129: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	287, // 124: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	286, // 125: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	286, // 126: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	287, // 127: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	286, // 128: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	286, // 129: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	92,  // 130: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	284, // 131: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	286, // 131: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	94,  // 132: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	93,  // 133: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	285, // 134: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	284, // 135: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	285, // 136: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	287, // 134: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	286, // 135: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	287, // 136: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	112, // 137: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	284, // 138: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	286, // 138: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	112, // 139: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	285, // 140: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	285, // 141: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	287, // 140: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	287, // 141: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	111, // 142: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	111, // 143: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	284, // 144: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	284, // 145: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	284, // 146: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	285, // 147: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	284, // 148: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	284, // 149: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	284, // 150: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	285, // 151: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	286, // 144: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	286, // 145: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	286, // 146: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	287, // 147: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	286, // 148: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	286, // 149: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	286, // 150: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	287, // 151: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	114, // 152: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	168, // 153: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	284, // 154: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	286, // 154: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	113, // 155: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	113, // 156: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 157: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 158: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	285, // 159: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	284, // 160: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	284, // 161: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	284, // 162: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	287, // 159: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	286, // 160: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	286, // 161: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	286, // 162: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	125, // 163: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	125, // 164: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	284, // 165: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	286, // 165: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	125, // 166: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	129, // 167: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	285, // 168: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	287, // 168: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	136, // 169: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	284, // 170: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	283, // 171: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	286, // 170: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	285, // 171: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	141, // 172: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	284, // 173: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	286, // 173: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	126, // 174: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	45,  // 175: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	21,  // 176: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	150, // 177: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	39,  // 178: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	196, // 179: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	284, // 180: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	286, // 180: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	146, // 181: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	150, // 182: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	196, // 183: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	141, // 184: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	149, // 185: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	284, // 186: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	286, // 186: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	39,  // 187: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	154, // 188: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	159, // 189: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	159, // 190: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	284, // 191: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	286, // 191: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	160, // 192: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	161, // 193: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	284, // 194: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	284, // 195: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	286, // 194: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	286, // 195: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	167, // 196: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	284, // 197: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	286, // 197: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 198: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	284, // 199: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	286, // 199: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	111, // 200: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	175, // 201: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	284, // 202: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	284, // 203: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	286, // 202: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	286, // 203: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	111, // 204: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	284, // 205: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	286, // 205: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	190, // 206: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	187, // 207: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	284, // 208: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	284, // 209: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	286, // 208: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	286, // 209: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	190, // 210: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	187, // 211: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	284, // 212: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	286, // 212: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	193, // 213: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	284, // 214: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	284, // 215: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	286, // 214: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	286, // 215: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	197, // 216: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	196, // 217: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	284, // 218: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	284, // 219: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	286, // 218: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	286, // 219: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	200, // 220: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	187, // 221: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	187, // 222: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -24255,333 +24426,336 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	207, // 226: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	209, // 227: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	210, // 228: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	284, // 229: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	284, // 230: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	286, // 229: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	286, // 230: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 231: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	285, // 232: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	285, // 233: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	284, // 234: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	284, // 235: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	284, // 236: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	287, // 232: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	287, // 233: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	286, // 234: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	286, // 235: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	286, // 236: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
 	208, // 237: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
 	208, // 238: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	210, // 239: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 240: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 241: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	285, // 242: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	285, // 243: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	285, // 244: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	285, // 245: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	284, // 246: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	211, // 247: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	285, // 248: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	211, // 249: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	233, // 250: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	234, // 251: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	235, // 252: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	285, // 253: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	233, // 254: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	285, // 255: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	241, // 256: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	284, // 257: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	284, // 258: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	233, // 259: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	285, // 260: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	251, // 261: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	254, // 262: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	265, // 263: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	236, // 264: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	285, // 265: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	112, // 266: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	235, // 267: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	265, // 268: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	265, // 269: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	284, // 270: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	284, // 271: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	284, // 272: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	236, // 273: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	266, // 274: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	267, // 275: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	268, // 276: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	270, // 277: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	260, // 278: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	284, // 279: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	269, // 280: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	284, // 281: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	236, // 282: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	277, // 283: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	234, // 284: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	275, // 285: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	276, // 286: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	234, // 287: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	241, // 288: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	245, // 289: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	284, // 290: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 291: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 292: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	10,  // 293: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 294: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 295: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	23,  // 296: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	23,  // 297: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	52,  // 298: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	32,  // 299: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	33,  // 300: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	20,  // 301: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	21,  // 302: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 303: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 304: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 305: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	15,  // 306: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	17,  // 307: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	19,  // 308: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	40,  // 309: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	41,  // 310: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	43,  // 311: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	45,  // 312: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	46,  // 313: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	47,  // 314: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	59,  // 315: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	61,  // 316: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	63,  // 317: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	65,  // 318: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	67,  // 319: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	69,  // 320: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	73,  // 321: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	71,  // 322: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	75,  // 323: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	77,  // 324: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	79,  // 325: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	54,  // 326: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	54,  // 327: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	81,  // 328: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	90,  // 329: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	95,  // 330: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	97,  // 331: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	102, // 332: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	103, // 333: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	105, // 334: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	106, // 335: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	107, // 336: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	109, // 337: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	115, // 338: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	116, // 339: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	117, // 340: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	118, // 341: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	99,  // 342: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	100, // 343: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	124, // 344: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	120, // 345: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	86,  // 346: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	122, // 347: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	88,  // 348: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	126, // 349: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	127, // 350: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	127, // 351: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	131, // 352: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	132, // 353: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	133, // 354: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	134, // 355: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	137, // 356: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	139, // 357: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	142, // 358: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	144, // 359: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	147, // 360: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	151, // 361: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	152, // 362: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	155, // 363: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	157, // 364: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	162, // 365: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	163, // 366: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	164, // 367: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	164, // 368: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	165, // 369: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	169, // 370: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	177, // 371: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	171, // 372: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	178, // 373: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	173, // 374: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	180, // 375: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	176, // 376: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	182, // 377: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	184, // 378: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	212, // 379: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	214, // 380: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	216, // 381: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	217, // 382: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	218, // 383: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	219, // 384: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	221, // 385: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	222, // 386: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	223, // 387: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	224, // 388: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	227, // 389: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	228, // 390: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	230, // 391: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	231, // 392: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	188, // 393: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	191, // 394: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	198, // 395: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	201, // 396: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	203, // 397: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	205, // 398: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	185, // 399: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	194, // 400: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	246, // 401: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	247, // 402: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	248, // 403: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	249, // 404: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	250, // 405: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	252, // 406: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	255, // 407: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	256, // 408: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	257, // 409: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	258, // 410: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	259, // 411: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	237, // 412: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	238, // 413: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	239, // 414: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	244, // 415: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	261, // 416: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	262, // 417: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	242, // 418: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	271, // 419: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	273, // 420: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	25,  // 421: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 422: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 423: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	189, // 424: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	25,  // 425: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 426: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	24,  // 427: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	53,  // 428: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	25,  // 429: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	34,  // 430: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	25,  // 431: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	25,  // 432: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 433: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	25,  // 434: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 435: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	16,  // 436: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	18,  // 437: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	34,  // 438: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	42,  // 439: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	42,  // 440: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	44,  // 441: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	42,  // 442: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	34,  // 443: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	48,  // 444: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	60,  // 445: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	62,  // 446: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	64,  // 447: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	62,  // 448: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	68,  // 449: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	70,  // 450: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	74,  // 451: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	72,  // 452: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	76,  // 453: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	78,  // 454: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	80,  // 455: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	55,  // 456: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	55,  // 457: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	82,  // 458: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	91,  // 459: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	96,  // 460: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	98,  // 461: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	34,  // 462: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	104, // 463: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	108, // 464: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	108, // 465: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	108, // 466: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	110, // 467: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	34,  // 468: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 469: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	34,  // 470: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	119, // 471: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	101, // 472: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	101, // 473: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	34,  // 474: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	121, // 475: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	87,  // 476: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	123, // 477: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	89,  // 478: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	128, // 479: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	128, // 480: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	130, // 481: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	34,  // 482: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 483: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	34,  // 484: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	135, // 485: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	138, // 486: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	140, // 487: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	143, // 488: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	145, // 489: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	148, // 490: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	34,  // 491: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	153, // 492: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	156, // 493: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	158, // 494: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	158, // 495: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	158, // 496: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	34,  // 497: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	34,  // 498: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	166, // 499: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	170, // 500: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	179, // 501: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	172, // 502: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	179, // 503: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	174, // 504: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	181, // 505: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	34,  // 506: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	183, // 507: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	34,  // 508: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	213, // 509: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	215, // 510: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	213, // 511: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	213, // 512: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	213, // 513: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	220, // 514: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	226, // 515: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	226, // 516: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	226, // 517: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	225, // 518: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	226, // 519: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	229, // 520: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	226, // 521: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	232, // 522: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	189, // 523: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	192, // 524: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	199, // 525: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	202, // 526: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	204, // 527: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	206, // 528: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	186, // 529: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	195, // 530: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	264, // 531: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 532: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 533: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 534: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 535: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	253, // 536: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	264, // 537: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 538: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 539: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 540: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 541: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 542: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	264, // 543: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	240, // 544: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	272, // 545: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	264, // 546: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	263, // 547: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	243, // 548: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	272, // 549: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	274, // 550: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	421, // [421:551] is the sub-list for method output_type
-	291, // [291:421] is the sub-list for method input_type
-	291, // [291:291] is the sub-list for extension type_name
-	291, // [291:291] is the sub-list for extension extendee
-	0,   // [0:291] is the sub-list for field type_name
+	223, // 239: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	210, // 240: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 241: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 242: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	287, // 243: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	287, // 244: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	287, // 245: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	287, // 246: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	286, // 247: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	211, // 248: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	287, // 249: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	211, // 250: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	235, // 251: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	236, // 252: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	237, // 253: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	287, // 254: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	235, // 255: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	287, // 256: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	243, // 257: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	286, // 258: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	286, // 259: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	235, // 260: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	287, // 261: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	253, // 262: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	256, // 263: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	267, // 264: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	238, // 265: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	287, // 266: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	112, // 267: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	237, // 268: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	267, // 269: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	267, // 270: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	286, // 271: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	286, // 272: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	286, // 273: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	238, // 274: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	268, // 275: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	269, // 276: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	270, // 277: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	272, // 278: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	262, // 279: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	286, // 280: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	271, // 281: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	286, // 282: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	238, // 283: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	279, // 284: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	236, // 285: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	277, // 286: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	278, // 287: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	236, // 288: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	243, // 289: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	247, // 290: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	286, // 291: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 292: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 293: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	10,  // 294: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 295: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 296: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	23,  // 297: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	23,  // 298: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	52,  // 299: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	32,  // 300: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	33,  // 301: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	20,  // 302: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	21,  // 303: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 304: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 305: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 306: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	15,  // 307: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	17,  // 308: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	19,  // 309: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	40,  // 310: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	41,  // 311: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	43,  // 312: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	45,  // 313: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	46,  // 314: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	47,  // 315: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	59,  // 316: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	61,  // 317: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	63,  // 318: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	65,  // 319: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	67,  // 320: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	69,  // 321: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	73,  // 322: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	71,  // 323: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	75,  // 324: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	77,  // 325: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	79,  // 326: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	54,  // 327: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	54,  // 328: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	81,  // 329: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	90,  // 330: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	95,  // 331: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	97,  // 332: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	102, // 333: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	103, // 334: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	105, // 335: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	106, // 336: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	107, // 337: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	109, // 338: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	115, // 339: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	116, // 340: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	117, // 341: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	118, // 342: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	99,  // 343: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	100, // 344: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	124, // 345: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	120, // 346: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	86,  // 347: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	122, // 348: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	88,  // 349: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	126, // 350: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	127, // 351: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	127, // 352: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	131, // 353: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	132, // 354: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	133, // 355: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	134, // 356: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	137, // 357: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	139, // 358: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	142, // 359: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	144, // 360: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	147, // 361: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	151, // 362: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	152, // 363: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	155, // 364: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	157, // 365: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	162, // 366: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	163, // 367: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	164, // 368: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	164, // 369: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	165, // 370: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	169, // 371: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	177, // 372: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	171, // 373: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	178, // 374: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	173, // 375: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	180, // 376: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	176, // 377: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	182, // 378: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	184, // 379: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	212, // 380: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	214, // 381: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	218, // 382: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	216, // 383: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	219, // 384: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	220, // 385: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	221, // 386: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	223, // 387: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	224, // 388: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	225, // 389: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	226, // 390: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	229, // 391: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	230, // 392: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	232, // 393: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	233, // 394: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	188, // 395: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	191, // 396: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	198, // 397: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	201, // 398: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	203, // 399: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	205, // 400: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	185, // 401: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	194, // 402: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	248, // 403: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	249, // 404: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	250, // 405: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	251, // 406: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	252, // 407: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	254, // 408: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	257, // 409: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	258, // 410: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	259, // 411: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	260, // 412: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	261, // 413: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	239, // 414: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	240, // 415: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	241, // 416: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	246, // 417: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	263, // 418: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	264, // 419: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	244, // 420: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	273, // 421: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	275, // 422: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	25,  // 423: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 424: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 425: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	189, // 426: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	25,  // 427: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 428: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	24,  // 429: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	53,  // 430: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	25,  // 431: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	34,  // 432: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	25,  // 433: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	25,  // 434: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 435: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	25,  // 436: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 437: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	16,  // 438: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	18,  // 439: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	34,  // 440: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	42,  // 441: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	42,  // 442: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	44,  // 443: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	42,  // 444: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	34,  // 445: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	48,  // 446: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	60,  // 447: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	62,  // 448: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	64,  // 449: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	62,  // 450: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	68,  // 451: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	70,  // 452: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	74,  // 453: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	72,  // 454: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	76,  // 455: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	78,  // 456: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	80,  // 457: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	55,  // 458: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	55,  // 459: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	82,  // 460: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	91,  // 461: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	96,  // 462: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	98,  // 463: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	34,  // 464: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	104, // 465: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	108, // 466: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	108, // 467: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	108, // 468: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	110, // 469: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	34,  // 470: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 471: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	34,  // 472: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	119, // 473: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	101, // 474: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	101, // 475: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	34,  // 476: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	121, // 477: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	87,  // 478: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	123, // 479: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	89,  // 480: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	128, // 481: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	128, // 482: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	130, // 483: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	34,  // 484: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 485: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	34,  // 486: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	135, // 487: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	138, // 488: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	140, // 489: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	143, // 490: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	145, // 491: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	148, // 492: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	34,  // 493: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	153, // 494: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	156, // 495: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	158, // 496: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	158, // 497: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	158, // 498: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	34,  // 499: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	34,  // 500: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	166, // 501: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	170, // 502: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	179, // 503: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	172, // 504: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	179, // 505: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	174, // 506: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	181, // 507: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	34,  // 508: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	183, // 509: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	34,  // 510: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	213, // 511: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	215, // 512: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	213, // 513: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	217, // 514: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	213, // 515: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	213, // 516: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	222, // 517: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	228, // 518: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	228, // 519: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	228, // 520: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	227, // 521: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	228, // 522: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	231, // 523: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	228, // 524: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	234, // 525: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	189, // 526: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	192, // 527: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	199, // 528: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	202, // 529: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	204, // 530: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	206, // 531: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	186, // 532: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	195, // 533: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	266, // 534: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 535: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 536: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 537: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 538: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	255, // 539: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	266, // 540: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 541: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 542: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 543: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 544: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 545: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 546: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	242, // 547: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	274, // 548: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	266, // 549: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	265, // 550: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	245, // 551: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	274, // 552: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	276, // 553: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	423, // [423:554] is the sub-list for method output_type
+	292, // [292:423] is the sub-list for method input_type
+	292, // [292:292] is the sub-list for extension type_name
+	292, // [292:292] is the sub-list for extension extendee
+	0,   // [0:292] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -24627,14 +24801,14 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[207].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[214].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[216].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   282,
+			NumMessages:   284,
 			NumExtensions: 0,
 			NumServices:   10,
 		},
