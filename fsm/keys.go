@@ -118,7 +118,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := ValidKeyName(string(c.Name)); err != nil {
 		return err
 	}
-	if err := validLabels(c.Labels); err != nil {
+	if err := cmp.Or(validLabels(c.Labels), x.admitsUsers(c.Labels...)); err != nil {
 		return err
 	}
 	if err := validMetadata(c.Metadata); err != nil {
@@ -127,11 +127,17 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := c.checkDates(x); err != nil {
 		return err
 	}
-	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, from), c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
+	issuing := c.Issues.check(c, from, x.state.FeatureLevel())
+	if err := cmp.Or(validRotation(c.RotateEvery), issuing, c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
 		return err
 	}
 	if err := cmp.Or(c.Wallet.check(x, c, from), x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
 		return err
+	}
+	if c.Issues != "" && from.elsewhere() { // see ImportKey.concerns
+		if err := x.demand(c.Class, OpIssueCA); err != nil {
+			return err
+		}
 	}
 	if err := x.demandIf(slices.Contains(x.state.Concerned(c).Also, ActionGrant), approveGrant); err != nil {
 		return err
@@ -332,7 +338,7 @@ func (k Key) Users() []string {
 // usersDetail says in the log who may use the key, which an auditor asks long after.
 func (k Key) usersDetail() string {
 	if names := k.Users(); len(names) != 0 {
-		return " users=" + strings.Join(names, ",")
+		return " users=" + quotedList(names)
 	}
 	return ""
 }

@@ -31,11 +31,12 @@ var readable = []string{
 	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns", "GetMinutes", "GetSelf",
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
 	"AnalyseIncident", "AnalyseDismissal", "GetMount", "ListMounts",
+	"GetWallet", "ListWallets", "GetWalletAddress", "CheckTransaction", "WalletHistory",
 }
 
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.
 var own = []string{
-	"IssueCertificate", "RevokeCertificate", "RenewToken", "GetProvider", "Login", "ExchangeToken",
+	"IssueCertificate", "RevokeCertificate", "RenewToken", "GetProvider", "Login", "RelayLogin", "ExchangeToken",
 	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest",
 }
 

@@ -1,6 +1,7 @@
 package wallet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,9 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err != nil {
 		return j, err
 	}
+	if err := r.check(); err != nil {
+		return j, err
+	}
 	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.size()), Rules: w.Revision}
 	a, err := k.account(w)
 	if err != nil {
@@ -47,6 +51,9 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 }
 
 func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (fsm.KeyName, error) {
+	if err := cmp.Or(policy.Identify(s, c), r.check()); err != nil {
+		return "", err
+	}
 	sender, err := r.sender()
 	if err != nil {
 		return "", err
@@ -55,9 +62,6 @@ func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (f
 		if w.Account.Address == sender && policy.Authorize(s, c, action, s.OfKey(w.Key)) == nil {
 			return w.Key, nil
 		}
-	}
-	if err := policy.Identify(s, c); err != nil {
-		return "", err
 	}
 	return "", fmt.Errorf("%w: none of your wallets has the address %s; for another address of an HD wallet, name the wallet and the path",
 		guard.ErrNotFound, sender)
@@ -91,9 +95,6 @@ func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job,
 // answer can repeat the request on any node.
 func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signed Signed, err error) {
 	policy.Note(ctx, fsm.OpSignTransfer)
-	if err := r.check(); err != nil {
-		return Signed{}, err
-	}
 	for range maxTries {
 		var j job
 		if j, err = k.admit(ctx, c, r); err != nil {
@@ -145,9 +146,6 @@ type Explanation struct {
 // Check explains a decision to anyone who may read the wallet. It is about the rules, and not about the caller's right to sign.
 func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Explanation, error) {
 	policy.Note(ctx, fsm.ReadKey)
-	if err := r.check(); err != nil {
-		return Explanation{}, err
-	}
 	s, err := k.present(ctx)
 	if err != nil {
 		return Explanation{}, err
