@@ -61,7 +61,8 @@ func verify(t *testing.T, tx, previous *wire.MsgTx) {
 	hashes := txscript.NewTxSigHashes(tx, coins)
 	for i, in := range tx.TxIn {
 		coin := coins.FetchPrevOutput(in.PreviousOutPoint)
-		if err := must(txscript.NewEngine(coin.PkScript, tx, i, txscript.StandardVerifyFlags, nil, hashes, coin.Value, coins)).Execute(); err != nil {
+		engine := must(txscript.NewEngine(coin.PkScript, tx, i, txscript.StandardVerifyFlags, nil, hashes, coin.Value, coins))
+		if err := engine.Execute(); err != nil {
 			t.Errorf("input %d: %v", i, err)
 		}
 	}

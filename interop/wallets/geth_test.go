@@ -107,9 +107,10 @@ func (c chain) mine(signer *rpc.Client, from common.Address, tx *types.Transacti
 	}
 	c.Commit()
 	hashes := types.LatestSignerForChainID(chainID)
+	asked := hashes.Hash(signed) == hashes.Hash(tx)
 	rig.Eventually(c.t, "the receipt", func() error {
 		receipt, err := c.Client().TransactionReceipt(c.t.Context(), signed.Hash())
-		if err == nil && (receipt.Status != types.ReceiptStatusSuccessful || hashes.Hash(signed) != hashes.Hash(tx) || c.nonce(from) <= tx.Nonce()) {
+		if err == nil && (receipt.Status != types.ReceiptStatusSuccessful || !asked || c.nonce(from) <= tx.Nonce()) {
 			c.t.Fatalf("the chain executed %+v as %+v", signed, receipt)
 		}
 		return err
@@ -185,7 +186,8 @@ func TestGethMinesWhatTheRulesAllow(t *testing.T) {
 
 	transfer := slices.Concat(common.FromHex("a9059cbb"), common.LeftPadBytes(customer[:], 32), math.U256Bytes(big.NewInt(60e6)))
 	chain.mine(agent, hot, chain.payment(hot, token, new(big.Int), transfer))
-	if got := must(chain.Client().StorageAt(t.Context(), token, common.BytesToHash(customer[:]), nil)); new(big.Int).SetBytes(got).Int64() != 60e6 {
+	got := must(chain.Client().StorageAt(t.Context(), token, common.BytesToHash(customer[:]), nil))
+	if new(big.Int).SetBytes(got).Int64() != 60e6 {
 		t.Errorf("the customer has %x units of the token", got)
 	}
 	recoversMessages(t, agent, hot)

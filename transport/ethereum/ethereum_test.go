@@ -56,7 +56,8 @@ func start(t *testing.T) (c *transporttest.Cluster, first, second string) {
 	c = transporttest.Start(t, "n1")
 	wallets := vaultpb.NewWalletsClient(c.Client(nil))
 	must(wallets.CreateWallet(t.Context(), &vaultpb.CreateWalletRequest{
-		RequestId: string(vaulttest.Request()), Name: "hot", Chain: "ethereum", Hd: true, Labels: []*vaultpb.Label{{Name: "users", Value: "shop"}},
+		RequestId: string(vaulttest.Request()), Name: "hot", Chain: "ethereum", Hd: true,
+		Labels: []*vaultpb.Label{{Name: "users", Value: "shop"}},
 		Rules: &vaultpb.WalletRules{Period: durationpb.New(time.Hour), Messages: []string{"hello"}, Chains: []*vaultpb.ChainRules{{
 			ChainId: 1, Fees: &vaultpb.FeeRules{PerTransaction: "1", PerPeriod: "1"},
 			Limits: []*vaultpb.WalletLimit{{Asset: "ETH", To: []string{"any"}, PerTransaction: "2", PerPeriod: "3"}},

@@ -24,7 +24,8 @@ const (
 )
 
 var networks = map[Network]*chaincfg.Params{
-	Mainnet: &chaincfg.MainNetParams, Testnet: &chaincfg.TestNet3Params, Signet: &chaincfg.SigNetParams, Regtest: &chaincfg.RegressionNetParams,
+	Mainnet: &chaincfg.MainNetParams, Testnet: &chaincfg.TestNet3Params,
+	Signet: &chaincfg.SigNetParams, Regtest: &chaincfg.RegressionNetParams,
 }
 
 // ParseNetwork checks a network's name.

@@ -126,7 +126,8 @@ func (h holder) spend(s *Spend, previous *wire.MsgTx) (psbt []byte, err error) {
 	}
 	for i, coin := range previous.TxOut {
 		hashes := txscript.NewTxSigHashes(tx, coins)
-		err = errors.Join(err, must(txscript.NewEngine(coin.PkScript, tx, i, txscript.StandardVerifyFlags, nil, hashes, coin.Value, coins)).Execute())
+		engine := must(txscript.NewEngine(coin.PkScript, tx, i, txscript.StandardVerifyFlags, nil, hashes, coin.Value, coins))
+		err = errors.Join(err, engine.Execute())
 	}
 	return psbt, err
 }
