@@ -1,6 +1,7 @@
 package vault
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 
@@ -18,12 +19,10 @@ func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.Req
 	if imports {
 		action = importAction
 	}
-	spec, err := spec.Normal(imports) // before an import key is spent
-	if err != nil {
-		return fsm.Result{}, err
-	}
+	spec, invalid := spec.Normal(imports)
 	n.Algorithm, n.Labels = spec.Algorithm(), sorted(ks.plane.State().NormalLabels(n.Labels))
-	if err := ks.mayCreate(ctx, c, action, n); err != nil {
+	err := cmp.Or(ks.mayCreate(ctx, c, action, n), invalid) // who asks comes first, and both before an import key is spent
+	if err != nil {
 		return fsm.Result{}, err
 	}
 	made := imported{ID: newKeyID()}

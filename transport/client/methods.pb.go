@@ -419,6 +419,12 @@ func (c *Client) Login(ctx context.Context, in *vaultpb.LoginRequest, opts ...gr
 	return invoke[vaultpb.LoginReply](ctx, c, vaultpb.Logins_Login_FullMethodName, in, opts)
 }
 
+// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+// cluster, and passes on no token but the ID token. It needs no credential.
+func (c *Client) RelayLogin(ctx context.Context, in *vaultpb.RelayLoginRequest, opts ...grpc.CallOption) (*vaultpb.RelayLoginReply, error) {
+	return invoke[vaultpb.RelayLoginReply](ctx, c, vaultpb.Logins_RelayLogin_FullMethodName, in, opts)
+}
+
 // ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 // with its parent. The token in the request is the only credential that counts.
 func (c *Client) ExchangeToken(ctx context.Context, in *vaultpb.ExchangeTokenRequest, opts ...grpc.CallOption) (*vaultpb.LoginReply, error) {
@@ -466,6 +472,12 @@ func (c *Client) ListIssuers(ctx context.Context, in *vaultpb.ListIssuersRequest
 // SetIssuer installs an issuer's certificate, or sets the URL at which the issuer is published.
 func (c *Client) SetIssuer(ctx context.Context, in *vaultpb.SetIssuerRequest, opts ...grpc.CallOption) (*vaultpb.IssuerReply, error) {
 	return invoke[vaultpb.IssuerReply](ctx, c, vaultpb.Issuers_SetIssuer_FullMethodName, in, opts)
+}
+
+// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+// a key's name is never reused.
+func (c *Client) CheckIssuer(ctx context.Context, in *vaultpb.CheckIssuerRequest, opts ...grpc.CallOption) (*vaultpb.CheckIssuerReply, error) {
+	return invoke[vaultpb.CheckIssuerReply](ctx, c, vaultpb.Issuers_CheckIssuer_FullMethodName, in, opts)
 }
 
 // SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
