@@ -48,8 +48,8 @@ var useTable = cli.Layout{
 // useOutcome says how many uses a record stands for, if it is that of a batch or a summary. A column's value has no type.
 func useOutcome(o cli.Object) any {
 	text := cli.TextOf(because("outcome")(o))
-	if count := cli.TextOf(o.Get("count")); count != "" && count != "0" {
-		return count + " uses " + text
+	if count, _ := o.Get("count").(uint64); count > 1 {
+		return fmt.Sprintf("%d uses %s", count, text)
 	}
 	return text
 }

@@ -1,0 +1,17 @@
+package audit
+
+import (
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func TestALineSaysHowManyUsesItStandsFor(t *testing.T) {
+	for count, want := range map[uint64]string{0: "done", 1: "done", 1000: "1000 uses done"} {
+		use := &vaultpb.Use{Outcome: "done", Count: count}
+		if got := useOutcome(cli.Message(use.ProtoReflect())); got != want {
+			t.Errorf("a count of %d is shown as %q", count, got)
+		}
+	}
+}
