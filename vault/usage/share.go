@@ -37,16 +37,17 @@ type shares struct {
 }
 
 type share struct {
-	buffered, durable int64 // bytes of records
+	owner             string // empty: the identities beyond maxSharers
+	buffered, durable int64  // bytes of records
 	summarised        bool
 	summaries         map[summaryOf]*Entry
 }
 
 // summaryOf is what the uses in a summary have in common.
 type summaryOf struct {
-	principal, keyID, action, host string
-	version                        uint32
-	outcome                        Outcome
+	principal, credential, keyID, action, host string
+	version                                    uint32
+	outcome                                    Outcome
 }
 
 // AllowCounts says whether a record may stand for several uses. A release that knows only feature level 1 cannot read such a log.
@@ -81,7 +82,7 @@ func (l *Log) shareOf(e *Entry) *share {
 	}
 	s := l.shares.of[name]
 	if s == nil {
-		s = &share{}
+		s = &share{owner: name}
 		l.shares.of[name] = s
 	}
 	return s
@@ -112,15 +113,15 @@ func (s *share) take(bytes int64, single bool) {
 // summarise counts a use instead of recording it.
 func (s *share) summarise(e *Entry) {
 	host, _, _ := net.SplitHostPort(e.Address) // a node's own uses have no address
-	of := summaryOf{e.Principal, e.KeyID, e.Action, host, e.Version, e.Outcome}
+	of := summaryOf{e.Principal, e.Credential, e.KeyID, e.Action, host, e.Version, e.Outcome}
 	sum := s.summaries[of]
 	if sum == nil && len(s.summaries) >= maxSummaries {
-		of = summaryOf{action: e.Action, outcome: e.Outcome}
+		of = summaryOf{principal: s.owner, action: e.Action, outcome: e.Outcome}
 		sum = s.summaries[of]
 	}
 	if sum == nil {
 		sum = &Entry{
-			Since: e.Time, Principal: e.Principal, Action: e.Action, Outcome: e.Outcome, Reason: summaryReason,
+			Since: e.Time, Principal: of.principal, Action: e.Action, Outcome: e.Outcome, Reason: summaryReason,
 			KeyID: of.keyID, Version: of.version,
 		}
 		if of.keyID != "" {

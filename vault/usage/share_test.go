@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -113,6 +114,29 @@ func TestOneIdentityCannotFillTheLog(t *testing.T) {
 		if s := summaries[0]; s.Key != "k" || s.Action != "key.sign" || s.Address != "192.0.2.1:7" || s.Bytes != 2*s.Count ||
 			!s.Since.Before(s.Time) || !strings.HasPrefix(s.Reason, "summary") {
 			t.Errorf("a summary: %+v", s)
+		}
+	})
+}
+
+// After a theft, the log must say which of an identity's credentials was used.
+func TestASummaryHasOneCredential(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := short(t, dir)
+		const uses = 20_000
+		for i := range uses {
+			e := useBy("heavy", "k")
+			if e.Credential = "own"; i >= uses-3 {
+				e.Credential = "stolen"
+			}
+			if _, err := l.Append(t.Context(), e); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.stop()
+		_, _, summaries := tally(t, dir)
+		if !slices.ContainsFunc(summaries, func(e usage.Entry) bool { return e.Credential == "stolen" && e.Count == 3 }) {
+			t.Errorf("the summaries are %+v", summaries)
 		}
 	})
 }
