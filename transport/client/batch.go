@@ -4,7 +4,9 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -13,6 +15,42 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
+
+// itemsIn is the number of items of a batch; 0 for another request. args is that of Invoke.
+func itemsIn(args any) int {
+	batch, _ := args.(*vaultpb.BatchRequest)
+	return len(batch.GetItems())
+}
+
+// patience bounds an attempt by one period. A batch can take far longer on a healthy node, and the next node would only begin it again.
+// So it gets up to one period for each item, as long as the node says in each that it serves.
+func (e *endpoint) patience(ctx context.Context, period time.Duration, items int) (context.Context, context.CancelFunc) {
+	if items <= 1 {
+		return context.WithTimeout(ctx, period)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for range items {
+			if !e.servesDuring(ctx, period) {
+				return
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
+// servesDuring takes the whole period, and asks the node at about its middle.
+func (e *endpoint) servesDuring(ctx context.Context, period time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, period)
+	defer cancel()
+	if !wait(ctx, max(period/2, time.Millisecond)) {
+		return false
+	}
+	answer, _ := healthpb.NewHealthClient(e.conn).Check(ctx, &healthpb.HealthCheckRequest{Service: serving}) // nil does not serve
+	<-ctx.Done()
+	return answer.GetStatus() == healthpb.HealthCheckResponse_SERVING
+}
 
 // singly answers a batch with one call for each item, for a node of a release that has no Batch. lacking is that node's error.
 // args and reply are those of Invoke.

@@ -46,7 +46,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		if err != nil {
 			return err
 		}
-		return c.rounds(ctx, newSightings(id), func(ctx context.Context, e *endpoint) error {
+		return c.rounds(ctx, newSightings(id), itemsIn(request), func(ctx context.Context, e *endpoint) error {
 			return e.call(ctx, method, wants, signed, reply, opts)
 		})
 	})
@@ -64,7 +64,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 type attempt func(ctx context.Context, e *endpoint) error
 
 // rounds tries the nodes in turn until one decides, nothing can get better by waiting, or ctx ends.
-func (c *Client) rounds(ctx context.Context, seen *sightings, try attempt) error {
+func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try attempt) error {
 	var heard atomic.Value // what the nodes said in the latest round; before it, who is asked
 	if c.cfg.Logger.Enabled(ctx, slog.LevelInfo) {
 		heard.Store(strings.Join(c.cfg.Addresses, ", "))
@@ -77,7 +77,7 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, try attempt) error
 			return ErrClosed
 		}
 		for _, e := range order {
-			decided, err := c.try(ctx, e, len(order) > 1, try)
+			decided, err := c.try(ctx, e, len(order) > 1, items, try)
 			if decided {
 				c.prefer(e, order[0])
 				return err
@@ -98,14 +98,14 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, try attempt) error
 
 // try makes one attempt and says whether its outcome is the answer to the call. With other nodes to go to, the attempt has
 // a deadline of its own: a node that was stopped keeps its connections open and answers nothing.
-func (c *Client) try(ctx context.Context, e *endpoint, others bool, try attempt) (bool, error) {
+func (c *Client) try(ctx context.Context, e *endpoint, others bool, items int, try attempt) (bool, error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
 	bounded := ctx
 	if others {
 		var cancel context.CancelFunc
-		bounded, cancel = context.WithTimeout(ctx, c.cfg.AttemptTimeout)
+		bounded, cancel = e.patience(ctx, c.cfg.AttemptTimeout, items)
 		defer cancel()
 	}
 	err := try(bounded, e)

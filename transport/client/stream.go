@@ -92,9 +92,7 @@ func (e *endpoint) streamed(ctx context.Context, busy bool, wants demand, item *
 	}
 	select {
 	case <-ctx.Done():
-		ss.mu.Lock()
-		delete(s.waiting, w.id)
-		ss.mu.Unlock()
+		ss.abandon(s, w)
 		return true, kind.Received(status.FromContextError(ctx.Err()).Err())
 	case r := <-w.reply:
 		if r.GetError() != nil {
@@ -153,6 +151,16 @@ func (ss *streams) add(conn *grpc.ClientConn, w *waiter) *stream {
 	return s
 }
 
+// abandon forgets an operation whose caller has given up. Behind a node that does not read, those would pile up.
+func (ss *streams) abandon(s *stream, w *waiter) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	delete(s.waiting, w.id)
+	if i := slices.Index(s.unsent, w); i >= 0 {
+		s.unsent = slices.Delete(s.unsent, i, i+1)
+	}
+}
+
 // run receives the replies of a stream until it ends. The stream belongs to no call, so only the connection or its age ends it.
 func (ss *streams) run(conn *grpc.ClientConn, s *stream) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*streamLife)
@@ -209,10 +217,8 @@ func (ss *streams) take(s *stream) *vaultpb.BatchRequest {
 	defer ss.mu.Unlock()
 	var encoded []byte
 	n := 0
-	for ; n < min(len(s.unsent), messageItems) && len(encoded) < messageBytes || n < len(s.unsent) && encoded == nil; n++ {
-		if w := s.unsent[n]; s.waiting[w.id] != nil {
-			encoded = append(encoded, w.encoded...)
-		}
+	for ; n < min(len(s.unsent), messageItems) && len(encoded) < messageBytes; n++ {
+		encoded = append(encoded, s.unsent[n].encoded...)
 	}
 	if s.unsent = slices.Delete(s.unsent, 0, n); encoded == nil {
 		return nil
@@ -247,6 +253,7 @@ func (ss *streams) ended(s *stream, why error) {
 		w.reply <- nil
 	}
 	clear(s.waiting)
+	s.unsent = nil
 }
 
 // close waits for the streams of a connection that is closed.

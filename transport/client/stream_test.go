@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/transport/client"
@@ -125,6 +126,41 @@ func TestABatchOnAnOlderNode(t *testing.T) {
 	if items := reply.GetItems(); err != nil || len(items) != 2 || kind.Of(items[0].Err()) != kind.NotFound ||
 		items[1].GetId() != 7 || len(items[1].GetEncrypt().GetCiphertext()) == 0 {
 		t.Errorf("%v, %v", reply, err)
+	}
+}
+
+func TestALongBatchStaysWithANodeThatServes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for attempts to time out")
+	}
+	for name, c := range map[string]struct {
+		answers bool
+		want    string
+	}{"a busy node": {true, "n1"}, "a stopped node": {false, "n2"}} {
+		cluster := transporttest.Start(t, "n1", "n2")
+		withKeys(t, cluster.Client(nil), "k")
+		api := cluster.Client(func(cfg *client.Config) { cfg.AttemptTimeout, cfg.KeepOrder = 2*time.Second, true })
+		var checks atomic.Int32
+		finished := make(chan struct{})
+		cluster.Server("n1").Intercept(func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+			if _, check := r.(*healthpb.HealthCheckRequest); check && c.answers {
+				if checks.Add(1) == 2 { // the first period is over
+					close(finished)
+				}
+				return handle(ctx, r)
+			}
+			select {
+			case <-finished:
+				return handle(ctx, r)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
+		item := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: "k"})
+		reply, err := api.Batch(t.Context(), &vaultpb.BatchRequest{Items: []*vaultpb.Item{item, item, item}})
+		if err != nil || reply.GetItems()[0].GetEncrypt().GetNode() != c.want {
+			t.Errorf("%s: %v, %v", name, reply, err)
+		}
 	}
 }
 
