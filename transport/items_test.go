@@ -310,6 +310,46 @@ func TestARevokedCredentialEndsItsStreams(t *testing.T) {
 	}
 }
 
+// sends tells of each message that a method begins to send.
+type sends struct {
+	grpc.ServerStream
+	begun chan struct{}
+}
+
+// SendMsg implements grpc.ServerStream, whose signature needs any.
+func (s sends) SendMsg(m any) error {
+	s.begun <- struct{}{}
+	return s.ServerStream.SendMsg(m)
+}
+
+func TestARevokedTokenEndsAStreamThatIsNotRead(t *testing.T) {
+	s := newShop(t, transporttest.Start(t, "n1"))
+	token, record, err := s.admin.NewToken(t.Context(), &vaultpb.CreateTokenRequest{Role: "user", Name: "till"})
+	must(t, err)
+	begun, ended := make(chan struct{}, 2), make(chan struct{})
+	s.Server("n1").InterceptStreams(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		defer close(ended)
+		return handle(srv, sends{stream, begun})
+	})
+	creds := grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}))
+	conn, err := grpc.NewClient("passthrough:///"+s.Addresses()[0], creds, grpc.WithStaticStreamWindowSize(64<<10))
+	must(t, err)
+	defer func() { _ = conn.Close() }()
+	stream, err := vaultpb.NewCryptoClient(conn).Stream(metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token))
+	must(t, err)
+	for range 2 { // gRPC queues the first reply, and has no room for the second
+		must(t, stream.Send(itemsOf(encrypting("shop/aes", strings.Repeat("x", 256<<10)))))
+		<-begun
+	}
+	_, err = s.admin.RevokeToken(t.Context(), &vaultpb.RevokeTokenRequest{Id: record.GetToken().GetId(), Reason: "lost"})
+	must(t, err)
+	select {
+	case <-ended:
+	case <-time.After(20 * time.Second):
+		t.Error("the stream is still open")
+	}
+}
+
 // As TestAResultThatWaitsForItsReader, for the two methods that carry items.
 func TestItemsThatWaitForTheirReader(t *testing.T) {
 	for _, method := range []string{vaultpb.Crypto_Batch_FullMethodName, vaultpb.Crypto_Stream_FullMethodName} {

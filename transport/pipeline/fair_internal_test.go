@@ -180,10 +180,12 @@ func ample() *rates { return newRates("n7", 1000, fsm.New().State, everybody) }
 
 // TestUnreadRepliesAreBounded: what was written counts no more, and who has most of the rest loses a connection.
 func TestUnreadRepliesAreBounded(t *testing.T) {
-	c := codec{encoding.GetCodecV2("proto"), newMemory("n7", 35<<10)}
+	c := codec{encoding.GetCodecV2("proto"), newMemory("n7", 35<<10, onlyKnown)}
 	var ended []string
 	send := func(to string) mem.BufferSlice {
-		data, err := c.Marshal(outgoing{&vaultpb.EncryptReply{Ciphertext: make([]byte, 10<<10)}, &visitor{name: to, exit: &exit{end: func(error) { ended = append(ended, to) }}}})
+		v := connected(t, to)
+		v.exit.end = func(error) { ended = append(ended, to) }
+		data, err := c.Marshal(outgoing{&vaultpb.EncryptReply{Ciphertext: make([]byte, 10<<10)}, v})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,6 +25,8 @@ const (
 	maxAnswers     = 256
 	maxAnswerBytes = 128 << 10
 	maxAnswerWait  = time.Millisecond
+	// lastAnswerWait is how long a stream that was ended waits for its client to read.
+	lastAnswerWait = time.Second
 	// slowItem is how long an item takes from which on the next ones run side by side.
 	slowItem = 100 * time.Microsecond
 	// streamsOwnWorkers need no slot, so that one slow item does not stop a stream on a busy node.

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 var errUnread = errors.New("the client is not reading its replies, and the node needs the memory")
@@ -18,24 +20,28 @@ var errUnread = errors.New("the client is not reading its replies, and the node 
 type memory struct {
 	node  string
 	limit int // bytes
+	known func(policy.Principal) error
 
 	mu      sync.Mutex
 	held    list.List // of *holding, the oldest first
 	bytes   int
-	of      map[string]int // bytes by identity
-	streams map[string]int // by identity
-	open    int            // streams
+	of      map[fsm.Actor]int // bytes by identity
+	streams map[fsm.Actor]int // by identity
+	open    int               // streams
 }
 
-func newMemory(node string, limit int) *memory {
-	return &memory{node: node, limit: limit, of: map[string]int{}, streams: map[string]int{}}
+func newMemory(node string, limit int, known func(policy.Principal) error) *memory {
+	return &memory{node: node, limit: limit, known: known, of: map[fsm.Actor]int{}, streams: map[fsm.Actor]int{}}
 }
 
 type holding struct {
-	who  string
+	who  fsm.Actor
 	size int
 	end  func(error) // ends its connection
 }
+
+// holder is whom a visitor's bytes count against. Anybody can claim a name, so all who are not known count as one.
+func (m *memory) holder(v *visitor) fsm.Actor { return clientOf(m.known, v.who).name }
 
 // add counts bytes until free is called. Beyond the limit the identity that has most loses the connection with its oldest holding.
 func (m *memory) add(v *visitor, size int) (free func()) {
@@ -43,9 +49,10 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 		return func() {}
 	}
 	var over []*holding
+	who := m.holder(v)
 	m.mu.Lock()
-	place := m.held.PushBack(&holding{v.name, size, v.exit.end})
-	m.of[v.name] += size
+	place := m.held.PushBack(&holding{who, size, v.exit.end})
+	m.of[who] += size
 	for m.bytes += size; m.bytes > m.limit; {
 		most, oldest := m.most(), m.held.Front()
 		for m.of[oldest.Value.(*holding).who] != most {
@@ -66,8 +73,9 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 
 // hold is add for a request, which can still be refused. That happens before the limit, so that replies have room.
 func (m *memory) hold(v *visitor, size int) (free func(), err error) {
+	who := m.holder(v)
 	m.mu.Lock()
-	own := m.of[v.name]
+	own := m.of[who]
 	refused := own > 0 && m.bytes+size > m.limit-m.limit/4 && own+size >= m.most()
 	m.mu.Unlock()
 	if refused {
@@ -78,14 +86,15 @@ func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 
 // holdStream reserves the most that a stream can hold. Streams get half of the memory, and those of one identity a quarter.
 func (m *memory) holdStream(v *visitor) (free func(), err error) {
+	who := m.holder(v)
 	m.mu.Lock()
 	most := m.limit / 2 / streamBytes
-	if m.open >= most || m.streams[v.name] >= max(most/2, 1) {
+	if m.open >= most || m.streams[who] >= max(most/2, 1) {
 		m.mu.Unlock()
 		return nil, m.refusal("node %s has no memory for another stream; use unary calls or Batch")
 	}
 	m.open++
-	m.streams[v.name]++
+	m.streams[who]++
 	m.mu.Unlock()
 	freeBytes := m.add(v, streamBytes)
 	return func() {
@@ -93,8 +102,8 @@ func (m *memory) holdStream(v *visitor) (free func(), err error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.open--
-		if m.streams[v.name]--; m.streams[v.name] == 0 {
-			delete(m.streams, v.name)
+		if m.streams[who]--; m.streams[who] == 0 {
+			delete(m.streams, who)
 		}
 	}, nil
 }

@@ -5,15 +5,40 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 func connected(t *testing.T, name string) *visitor {
-	return &visitor{name: name, exit: &exit{end: func(error) { t.Errorf("%s lost a connection", name) }}}
+	lost := func(error) { t.Errorf("%s lost a connection", name) }
+	return &visitor{name: name, who: policy.Principal{ID: fsm.Actor(name)}, exit: &exit{end: lost}}
+}
+
+// onlyKnown knows every certificate but the one with the serial number "forged".
+func onlyKnown(p policy.Principal) error {
+	if p.Serial == "forged" {
+		return policy.ErrUnauthenticated
+	}
+	return nil
+}
+
+func TestMemoryIsNotChargedToAClaimedName(t *testing.T) {
+	m, owner, impostor := newMemory("n1", 100, onlyKnown), connected(t, "ada"), connected(t, "ada")
+	ended := false
+	impostor.who.Serial, impostor.exit.end = "forged", func(error) { ended = true }
+	m.add(owner, 5)
+	m.add(impostor, 80)
+	if _, err := m.hold(owner, 5); err != nil {
+		t.Errorf("the name's owner: %v", err)
+	}
+	if m.add(impostor, 20); !ended {
+		t.Error("the impostor keeps its connection")
+	}
 }
 
 func TestOnlyTheHeaviestIdentitysRequestsAreRefused(t *testing.T) {
-	m, heavy := newMemory("n1", 100), connected(t, "heavy")
+	m, heavy := newMemory("n1", 100, onlyKnown), connected(t, "heavy")
 	free, err := m.hold(heavy, 70)
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +56,7 @@ func TestOnlyTheHeaviestIdentitysRequestsAreRefused(t *testing.T) {
 }
 
 func TestStreamsGetHalfOfTheMemory(t *testing.T) {
-	m := newMemory("n1", 8*streamBytes)
+	m := newMemory("n1", 8*streamBytes, onlyKnown)
 	var frees []func()
 	for i, c := range []struct {
 		who  string

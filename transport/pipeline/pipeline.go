@@ -85,7 +85,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	}
 	s.inFlight = newInFlight(cfg.Node, s.refusals, control.Known)
 	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, DefaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
-	s.memory = newMemory(cfg.Node, cmp.Or(cfg.Memory, defaultMemory))
+	s.memory = newMemory(cfg.Node, cmp.Or(cfg.Memory, defaultMemory), control.Known)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.within = inside{s, make(map[string]insideMethod)}
 	api.Register(s.within, s.within)

@@ -81,11 +81,22 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	s.work.Broadcast()
 	s.room.Broadcast()
 	s.mu.Unlock()
+	defer time.AfterFunc(lastAnswerWait, s.hangUp).Stop()
 	s.workers.Wait()
 	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
 		return err
 	}
 	return nil
+}
+
+// hangUp closes the connection if the client still keeps a worker in SendMsg, which nothing else interrupts.
+func (s *itemStream) hangUp() {
+	s.mu.Lock()
+	sending := s.sending
+	s.mu.Unlock()
+	if exit := s.outer.visitor.exit; sending && exit != nil {
+		exit.end(errUnread)
+	}
 }
 
 // watch returns when the stream has ended, or its credential is revoked.
