@@ -122,7 +122,7 @@ func TestOneIdentityCannotFillTheLog(t *testing.T) {
 func TestASummaryHasOneCredential(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := short(t, dir)
+		l, makeRoom := short(t, dir)
 		const uses = 20_000
 		for i := range uses {
 			e := useBy("heavy", "k")
@@ -133,6 +133,7 @@ func TestASummaryHasOneCredential(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		makeRoom()
 		l.stop()
 		_, _, summaries := tally(t, dir)
 		if !slices.ContainsFunc(summaries, func(e usage.Entry) bool { return e.Credential == "stolen" && e.Count == 3 }) {
