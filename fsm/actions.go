@@ -40,6 +40,11 @@ const (
 	OpSignStatus    Action = "key.sign-status"
 	OpSealFactor    Action = "key.seal-factor"
 	OpOpenFactor    Action = "key.open-factor"
+
+	OpSealCredential Action = "key.seal-credential"
+	OpOpenCredential Action = "key.open-credential"
+	OpTangAdvertise  Action = "key.tang-advertise"
+	OpTangRecover    Action = "key.tang-recover"
 )
 
 // What follows from other actions, and is named in more than one place.
@@ -293,6 +298,10 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{OpSignStatus, "sign an issuer's revocation data", Nodes, NeedsMaster, "", protects, 0, nil},
 	{OpSealFactor, "encrypt the secret of a second factor", Nodes, NeedsMaster, "", protects, 0, nil},
 	{OpOpenFactor, "decrypt the secret of a second factor, to check a code", Nodes, NeedsMaster, "", processes, 0, nil},
+	{OpSealCredential, "encrypt the secret of an AWS credential", Nodes, NeedsMaster | Level2, "", protects, 0, nil},
+	{OpOpenCredential, "decrypt the secret of an AWS credential, to check signatures", Nodes, NeedsMaster | Level2, "", processes, 0, nil},
+	{OpTangAdvertise, "sign a machine's Tang advertisement", Nodes, NeedsMaster | Level2, "", protects, 0, nil},
+	{OpTangRecover, "unlock a machine by Tang", Nodes, NeedsMaster | Counted | Level2, ApprovalUse, processes, 0, nil},
 	{OpExport, "export a key, wrapped for a recipient", Administrators, NeedsMaster | Counted | Replaces, "export", exports, 51, ExportKey{}},
 
 	{"log.list", "read the lifecycle log", Overseers, Recorded, "", 0, 0, nil},

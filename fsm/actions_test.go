@@ -29,7 +29,8 @@ func TestEveryActionIsWhole(t *testing.T) {
 		if d.Uses() && d.Action.On() != "key" {
 			t.Errorf("%s uses a key", d.Action)
 		}
-		if secret := d.Uses() && d.Has(fsm.NeedsMaster) && !slices.Contains([]string{"verify-mac", "seal-factor", "open-factor", "sign-status"}, d.Action.Verb()); secret != d.Has(fsm.Counted) {
+		uncounted := []string{"verify-mac", "seal-factor", "open-factor", "sign-status", "seal-credential", "open-credential", "tang-advertise"}
+		if secret := d.Uses() && d.Has(fsm.NeedsMaster) && !slices.Contains(uncounted, d.Action.Verb()); secret != d.Has(fsm.Counted) {
 			t.Errorf("%s: what uses the secret half counts against the budget, and nothing else does", d.Action)
 		}
 		if d.Action.Deed() != d {

@@ -18,6 +18,7 @@
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, import, export, revocation
 //	Vault's API            derivation, mount, childtoken
+//	AWS's APIs and Tang    awscredential, tang
 //	dates and destruction  schedule, duecommand, ending, erasure, tombstone
 //	classes                classes, classcommands, classorder, classvalid
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch

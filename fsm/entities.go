@@ -267,6 +267,8 @@ type Key struct {
 	Derivation Derivation `cbor:"22,keyasint,omitempty" level:"2"`
 	// NoRotation: the key was imported and has another holder, who would not know a version that was made here.
 	NoRotation bool `cbor:"23,keyasint,omitempty" level:"2"`
+
+	Tang *Tang `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
 }
 
 // Label is a name and value that users attach to a key.

@@ -31,6 +31,7 @@ type CreateKey struct {
 	Issues       Issues        `cbor:"11,keyasint,omitempty"`
 	Derivation   Derivation    `cbor:"22,keyasint,omitempty" level:"2"`
 	NoRotation   bool          `cbor:"23,keyasint,omitempty" level:"2"` // see Key
+	Tang         *Tang         `cbor:"90,keyasint,omitempty" level:"2"`
 }
 
 func (c CreateKey) key() KeyName                  { return c.Name }
@@ -56,6 +57,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		ID: c.ID, Name: c.Name, Algorithm: shared(c.Algorithm), Class: x.state.Classes().Record(c.Class).Name, Owner: Actor(shared(string(x.entry.Actor))),
 		Labels: sortedLabels(c.Labels), CreatedAt: x.state.now, Metadata: newMetadata(c.Metadata), RotateEvery: c.RotateEvery,
 		PublicOnly: from.public, Issues: c.Issues, Derivation: c.Derivation, NoRotation: c.NoRotation,
+		Tang: c.Tang,
 	}
 	x.state.names.Set(k.ID, k.Name)
 	k.add(x, c, from)
@@ -65,6 +67,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 // add stores a checked key with its first version, which is pre-active until a date of activation if one was given.
 func (k Key) add(x *execution, c CreateKey, from origin) {
 	detail := "algorithm=" + k.Algorithm + " class=" + k.Class + k.usersDetail() + k.derivationDetail()
+	detail += k.Tang.detail()
 	if !c.DeactivateAt.IsZero() {
 		detail += " deactivate_at=" + stamp(c.DeactivateAt)
 	}
@@ -125,6 +128,9 @@ func (c CreateKey) check(x *execution, from origin) error {
 		return err
 	}
 	if err := cmp.Or(validRotation(c.RotateEvery), c.Issues.check(c, from), c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
+		return err
+	}
+	if err := c.checkTang(from); err != nil {
 		return err
 	}
 	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {

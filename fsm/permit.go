@@ -44,6 +44,7 @@ var stops = [...]struct {
 	{keyDestroyed, attempt.ifDestroyed},
 	{publicOnly, attempt.ifPrivateKeyAbsent},
 	{always, attempt.byPurpose},
+	{wrongForTang, attempt.ifWrongForTang},
 	{always, attempt.ifInvalid},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
@@ -62,6 +63,7 @@ const (
 	always               condition = 1 << iota
 	keyDestroyed                   // every version is destroyed
 	publicOnly                     // the private key is somebody else's
+	wrongForTang                   // a Tang key is asked for something else, or another key for Tang
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
 	neverExportable                // see Key.NeverExportable
@@ -100,6 +102,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	}
 	a.note(keyDestroyed, k.Destroyed())
 	a.note(publicOnly, k.PublicOnly)
+	a.note(wrongForTang, !k.fitsTang(op))
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)

@@ -21,6 +21,12 @@ func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	if !k.Issues.permits(op).Allowed {
 		k.Issues = IssuesX509
 	}
+	if op.ServesTang() {
+		k.Tang = &Tang{}
+	}
+	if op == OpTangAdvertise {
+		k.Algorithm = tangSignerAlgorithm
+	}
 	return PermitFor(op, c, &k, v, reason)
 }
 

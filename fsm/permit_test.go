@@ -33,6 +33,12 @@ rewrap           s       s          y      s         y           x           s  
 seal-factor      s       s          y      s         s           s           s                 s          s         s
 open-factor      s       s          y      s         y           x           s                 s          s         s
 low:open-factor  s       s          y      r         y           x           s                 s          s         s
+seal-credential  s       s          y      s         s           s           s                 s          s         s
+open-credential  s       s          y      s         y           x           s                 s          s         s
+low:open-credential s    s          y      r         y           x           s                 s          s         s
+tang-advertise   s       s          y      s         s           s           s                 s          s         s
+tang-recover     s       s          y      s         y           x           s                 s          s         s
+low:tang-recover s       s          y      r         y           x           s                 s          s         s
 low:decrypt      s       s          y      r         y           x           s                 s          s         s
 low:decapsulate  s       s          y      r         y           x           s                 s          s         s
 low:verify-mac   s       s          y      r         y           x           s                 s          s         s

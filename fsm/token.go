@@ -15,6 +15,7 @@ type Token struct {
 	Expires Time          `cbor:"2,keyasint,omitempty"`            // unless it is renewed
 	Session Session       `cbor:"3,keyasint,omitzero"`             // of one that came of a login
 	Parent  string        `cbor:"10,keyasint,omitempty" level:"2"` // id of the token that it was exchanged for, see ExchangeToken
+	Sealed  []byte        `cbor:"90,keyasint,omitempty" level:"2"` // the secret of an AWS credential, encrypted with CredentialKey
 }
 
 const (
@@ -28,6 +29,7 @@ const (
 type CreateToken struct {
 	Record RecordCertificate `cbor:"1,keyasint,omitzero"`
 	Terms  warrant.Terms     `cbor:"2,keyasint,omitzero"`
+	Sealed []byte            `cbor:"90,keyasint,omitempty" level:"2"` // see Token
 }
 
 func (c CreateToken) grows(s *State) bool { return c.Record.grows(s) }
@@ -40,10 +42,13 @@ func (c CreateToken) apply(x *execution) error {
 	if err := c.check(token.Role, token.NotAfter.Sub(x.entry.RequestID.Second())); err != nil {
 		return err
 	}
+	if err := c.checkAWS(); err != nil {
+		return err
+	}
 	if err := c.Record.admit(x, &c.Terms); err != nil {
 		return err
 	}
-	token.Token = &Token{Terms: c.Terms, Expires: min(x.state.now.Add(c.Terms.TTL), token.NotAfter)}
+	token.Token = &Token{Terms: c.Terms, Expires: min(x.state.now.Add(c.Terms.TTL), token.NotAfter), Sealed: c.Sealed}
 	token.record(x)
 	return nil
 }
@@ -81,6 +86,9 @@ func (t *Token) detail() string {
 	}
 	if len(t.Terms.Keys) > 0 {
 		text += " keys=" + strings.Join(t.Terms.Keys, ",")
+	}
+	if t.Terms.AWS {
+		text += " aws=true"
 	}
 	if t.Bound() {
 		text += fmt.Sprintf(" client_key=sha256:%x", t.Terms.ClientKey)
@@ -166,13 +174,14 @@ func (x *execution) mayTouch(serial string) error {
 	return nil
 }
 
-// revokeSeenTokens ends the tokens that the thief of a running node can have read in requests.
+// revokeSeenTokens ends the tokens that the thief of a running node can have read in requests. AWS credentials stay: revoking
+// one takes storage at Amazon offline, so an administrator decides.
 func (c RemoveNode) revokeSeenTokens(x *execution) {
 	if !c.Stolen || c.KeepTokens {
 		return
 	}
 	for _, t := range x.state.certificates.Values() {
-		if t.Token != nil && !t.Token.Bound() && t.RevokedAt == 0 && !x.state.now.After(t.NotAfter) {
+		if t.Token != nil && !t.Token.Bound() && !t.Token.Terms.AWS && t.RevokedAt == 0 && !x.state.now.After(t.NotAfter) {
 			t.revoke(x, "node "+string(c.Node)+" was stolen, and may have seen it")
 		}
 	}

@@ -290,7 +290,8 @@ func TestAKnownSerialNeedsItsKey(t *testing.T) {
 		"ExportKey": kind.InvalidArgument, "Decapsulate": kind.InvalidArgument,
 		"Sign": kind.Unavailable, "Mac": kind.Unavailable, "SetBudget": kind.InvalidArgument,
 		"VerifyMac": kind.Unavailable, "GenerateDataKey": kind.Unavailable, "Agree": kind.Unavailable, "GetProvider": kind.NotFound, "Login": kind.NotFound,
-		"ExchangeToken": kind.Unauthenticated, // its credential is in the request
+		"ExchangeToken":        kind.Unauthenticated,                    // its credential is in the request
+		"GetTangAdvertisement": kind.Denied, "RecoverTang": kind.Denied, // these need no credential
 	}
 	index, services := s.replica.Applied(), vaultpb.File_transport_vaultpb_vault_proto.Services()
 	for i := range services.Len() {

@@ -7,10 +7,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conclave-vault/conclave/transport/api"
+	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/console"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/rest"
+	"github.com/conclave-vault/conclave/transport/tang"
 	"github.com/conclave-vault/conclave/transport/transit"
 )
 
@@ -37,8 +39,12 @@ func New(cfg pipeline.Config, health *Health) *Server {
 		},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},
 		pipeline.Route{Prefix: console.Prefix, Handler: web, Refuse: web.Refuse, Authorization: web.Authorization, Linkable: true},
+		aws.XKS(p, s.fleet), aws.KMS(p), tang.Route(p),
 		pipeline.Route{Prefix: "/", Handler: s.pages(), Refuse: rest.Refuse, Probe: isHealthCheck},
 	))
+	if cfg.TangListener != nil {
+		p.Accept(p.PlainHTTP(cfg.TangListener, tang.New(p)))
+	}
 	return s
 }
 

@@ -29,7 +29,7 @@ func (f *Factors) Enrol(ctx context.Context, c policy.Principal) (uri string, in
 	if err := f.plane.Authorize(ctx, c, fsm.ActionOf(fsm.EnrolFactor{}), fsm.Resource{}); err != nil {
 		return "", 0, err
 	}
-	if err := f.makeKey(ctx); err != nil {
+	if err := f.keys.makeOwn(ctx, fsm.FactorKey); err != nil {
 		return "", 0, err
 	}
 	secret := make([]byte, 20) // RFC 4226 §4
@@ -59,17 +59,17 @@ func (f *Factors) request(op fsm.Action) guard.Request {
 // inside is for a result that stays in the node: the caller's connection is not its way out.
 func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
 
-// makeKey makes fsm.FactorKey when the first person enrols.
-func (f *Factors) makeKey(ctx context.Context) error {
-	if f.plane.State().KeyRecord(fsm.FactorKey) != nil {
+// makeOwn makes one of the cluster's own AES keys when it is first needed.
+func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
+	if ks.plane.State().KeyRecord(name) != nil {
 		return nil
 	}
 	id := newKeyID()
-	m, err := f.keys.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
+	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
 	if err != nil {
 		return err
 	}
-	r, err := f.plane.Report(ctx, NewKey{Name: fsm.FactorKey, Algorithm: hsm.AES256GCM}.command(id, m))
+	r, err := ks.plane.Report(ctx, NewKey{Name: name, Algorithm: hsm.AES256GCM}.command(id, m))
 	if r.Code == fsm.CodeExists { // another node was faster
 		return nil
 	}

@@ -63,6 +63,7 @@ type NewKey struct {
 	// The request's hash leaves these out when they are not set, so that a repeat through a node of an older release matches.
 	Derivation fsm.Derivation `json:",omitempty"`
 	NoRotation bool           `json:",omitempty"`
+	Tang       *fsm.Tang      `json:",omitempty"`
 }
 
 func (n NewKey) command(id fsm.KeyID, m fsm.Material) fsm.CreateKey {
@@ -70,6 +71,7 @@ func (n NewKey) command(id fsm.KeyID, m fsm.Material) fsm.CreateKey {
 		ID: id, Name: n.Name, Algorithm: string(n.Algorithm), Class: n.Class, Labels: n.Labels, Material: m,
 		ActivateAt: fsm.TimeOf(n.ActivateAt), DeactivateAt: fsm.TimeOf(n.DeactivateAt), Metadata: n.Metadata,
 		RotateEvery: n.RotateEvery, Issues: n.Issues, Derivation: n.Derivation, NoRotation: n.NoRotation,
+		Tang: n.Tang,
 	}
 }
 
@@ -108,6 +110,9 @@ func (ks *Keys) mayCreate(ctx context.Context, c policy.Principal, a fsm.Action,
 	}
 	if err := fsm.ValidKeyName(string(n.Name)); err != nil {
 		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
+	if err := checkTangNetworks(n.Tang); err != nil {
+		return err
 	}
 	if !n.Algorithm.Known() {
 		return fmt.Errorf("%w: unknown algorithm %q; known are %v", control.ErrInvalid, n.Algorithm, hsm.Algorithms())

@@ -38,10 +38,12 @@ type Config struct {
 	ClusterAddr, APIAddr string
 	// GossipAddr is where this node gossips, told to nodes that ask; empty: it does not.
 	GossipAddr string
-	Token      hsm.Token
-	Keys       guard.KeyUse
-	Replica    *replica.Replica
-	Journal    *journal.Journal
+	// TangAddr is where this node serves Tang over plain HTTP; empty: it does not.
+	TangAddr string
+	Token    hsm.Token
+	Keys     guard.KeyUse
+	Replica  *replica.Replica
+	Journal  *journal.Journal
 	// Shortening lets old events leave the journal; zero: none does.
 	Shortening record.Shortening
 	// Usage is where each use of a key is recorded before its result leaves; whoever builds a vault runs it.
@@ -112,6 +114,7 @@ type Vault struct {
 	Access       *access.Keeper
 	Logins       *oidc.Logins
 	Factors      *Factors
+	AWS          *AWSCredentials
 	SecurityKeys webauthn.Party
 	Issuers      *issuer.Keeper
 	Keys         *Keys
@@ -181,6 +184,7 @@ func New(cfg Config) (*Vault, error) {
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
 		AnchorTrouble: v.anchors.trouble,
+		TangAddr:      cfg.TangAddr,
 	})
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp
@@ -188,6 +192,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
 	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control)
 	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
+	v.AWS = &AWSCredentials{plane: v.Control, keys: v.Keys, crypto: v.Crypto, members: v.Members, opened: map[string]*AWSSecret{}}
 	v.SecurityKeys = webauthn.Party{Plane: v.Control, Secret: v.Members.Secret}
 	v.Issuers = issuer.New(v.Control, g)
 	v.Classes = &Classes{plane: v.Control}
@@ -224,6 +229,7 @@ func (v *Vault) Run(ctx context.Context) error {
 func (v *Vault) react(s *fsm.State) {
 	v.Seal.React(s)
 	v.Crypto.react(s)
+	v.AWS.react(s)
 	v.Keys.forgetImportKeys()
 	v.budgets.react(s)
 	v.Members.React(s)

@@ -16,11 +16,13 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/tangkey"
 )
 
 // TestTheReferenceIsCurrent compares the generated part of each page with the code. UPDATE=1 rewrites it.
@@ -171,6 +173,8 @@ func limitPage(p *page) {
 		"message or plaintext in one call", size(hsm.MaxMessage), "associated data", size(hsm.MaxAAD),
 		"items in one batch, or one message of a stream", count(vaultpb.MaxItems),
 		"items in one page of a list", count(control.MaxPage), "values in one filter of a list", count(control.MaxFilter))
+	section("AWS's APIs and Tang",
+		"request to the AWS KMS API or an external key store", size(aws.MaxBody), "point in a Tang request", size(tangkey.MaxJWK))
 	section("Keys and classes",
 		"keys that are not destroyed", count(fsm.MaxKeys), "names of destroyed keys, which are never reused", count(fsm.MaxTombstones),
 		"versions of one key", count(fsm.MaxVersions), "key name", size(fsm.MaxKeyName), "labels of one key", count(fsm.MaxLabels),

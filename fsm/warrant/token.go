@@ -17,6 +17,8 @@ type Terms struct {
 	Networks  []string      `cbor:"2,keyasint,omitempty"` // in CIDR notation, from which it is accepted; none: from anywhere
 	Keys      []string      `cbor:"3,keyasint,omitempty"` // names of the only keys of the vault that it reaches; none: all that its holder may use
 	ClientKey [32]byte      `cbor:"4,keyasint,omitzero"`  // SHA-256 of the SubjectPublicKeyInfo that the TLS handshake must prove (as in RFC 8705); zero: none
+	// AWS makes it an AWS credential: its secret signs requests (SigV4), and is not accepted as a token.
+	AWS bool `cbor:"90,keyasint,omitempty" level:"2"`
 }
 
 // fields are what the terms add to a warrant's message. Each list follows its length.
@@ -27,6 +29,9 @@ func (t *Terms) fields() []string {
 	all := []string{"token", strconv.FormatInt(int64(t.TTL), 10), hex.EncodeToString(t.ClientKey[:])}
 	for _, list := range [][]string{t.Networks, t.Keys} {
 		all = append(append(all, strconv.Itoa(len(list))), list...)
+	}
+	if t.AWS {
+		all = append(all, "aws")
 	}
 	return all
 }

@@ -31,6 +31,7 @@ product() {
 # What several rows share.
 issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
+aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/aws cmd/internal/commands/ops/aws'
 p11='transport/p11/ cmd/internal/commands/ops/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
@@ -89,6 +90,16 @@ product cosign "an image (cosign), a Debian package, a jar and a Windows program
   covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 product sops "SOPS keeps secrets in a git repository" \
   package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
+product aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" \
+  package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws-kms aws-xks" covers="$aws" \
+  install="jq iproute2:ip awscli:/usr/bin/aws python3-boto3:/usr/lib/python3/dist-packages/boto3"
+product aws-sops "SOPS encrypts through the AWS KMS API" \
+  package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
+product aws-cosign "cosign signs through the AWS KMS API" only=all \
+  package=interop/aws tests="TestCosign" pages="aws-kms" tools="cosign" install="iproute2:ip" covers="$aws"
+product clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" \
+  package=interop/tang pages="tang" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
+  covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/ops/tang"
 product vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
   package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
   pages="vault-api move-from-vault" install="jq" covers="$transit vault/oidc/"

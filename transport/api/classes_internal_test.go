@@ -60,12 +60,14 @@ func TestNewKeyFromPB(t *testing.T) {
 		RequestId: "id", Name: "a/b", Algorithm: "ed25519", Class: "critical", Labels: []*vaultpb.Label{{Name: "env", Value: "prod"}}, ActivateAt: timestamppb.New(at),
 		DeactivateAt: timestamppb.New(at.Add(time.Hour)), Description: "d", Purpose: "p", Links: []*vaultpb.Link{{Kind: "replaces", Target: "a"}}, Exportable: true, RotateEvery: durationpb.New(time.Hour), Issues: "ssh",
 		Derived: true, Convergent: true, NoRotation: true,
+		TangNetworks: []string{"10.0.0.0/8"},
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := vault.NewKey{
 		Name: "a/b", Algorithm: "ed25519", Class: "critical", Labels: []fsm.Label{{Name: "env", Value: "prod"}}, ActivateAt: at, DeactivateAt: at.Add(time.Hour),
 		Metadata: fsm.Metadata{Description: "d", Purpose: "p", Links: []fsm.Link{{Kind: fsm.LinkReplaces, Target: "a"}}}, Exportable: true, RotateEvery: time.Hour, Issues: fsm.IssuesSSH,
 		Derivation: fsm.DerivationConvergent, NoRotation: true,
+		Tang: &fsm.Tang{Networks: []string{"10.0.0.0/8"}},
 	}
 	if diff := cmp.Diff(want, newKeyFromPB(r)); diff != "" {
 		t.Error(diff)

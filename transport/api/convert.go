@@ -91,6 +91,7 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 		Understands: n.Understands, Backup: backupStatusToPB(n.Backup),
 		DiskFree: n.DiskFree, DiskTotal: n.DiskTotal, DiskFullIn: period(n.DiskFullIn), DiskTrouble: n.DiskTrouble, UsageTrouble: n.UsageTrouble, SyslogTrouble: n.SyslogTrouble,
 		AnchorTrouble: n.AnchorTrouble,
+		TangAddr:      n.TangAddr,
 	}
 }
 

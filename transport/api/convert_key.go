@@ -64,6 +64,7 @@ func newKeyFromPB(r *vaultpb.CreateKeyRequest) vault.NewKey {
 		Metadata:   fsm.Metadata{Description: r.GetDescription(), Purpose: r.GetPurpose(), Links: each(r.GetLinks(), linkFromPB)},
 		Exportable: r.GetExportable(), RotateEvery: duration(r.GetRotateEvery()), Issues: fsm.Issues(r.GetIssues()),
 		Derivation: derivationFromPB(r), NoRotation: r.GetNoRotation(),
+		Tang: tangFromPB(r.GetTangNetworks()),
 	}
 }
 
@@ -85,6 +86,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		Description: k.Meta().Description, Purpose: k.Meta().Purpose, Links: each(k.Meta().Links, linkToPB), Revision: k.Revision,
 		RotateEvery: period(k.RotateEvery), PublicOnly: k.PublicOnly, Issues: string(k.Issues), FirstOwner: string(k.FirstOwner),
 		Derived: k.Derivation != fsm.DerivationNone, Convergent: k.Derivation == fsm.DerivationConvergent, NoRotation: k.NoRotation,
+		TangNetworks: tangToPB(k.Tang),
 	}
 }
 

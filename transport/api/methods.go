@@ -12,6 +12,7 @@ import (
 var methods = map[string]pipeline.Method{
 	vaultpb.Keys_CreateKey_FullMethodName:       {Cost: pipeline.KeyGeneration, Relayed: true},
 	vaultpb.Keys_GetKey_FullMethodName:          {Cost: pipeline.Lookup, Relayed: true},
+	vaultpb.Keys_ResolveKey_FullMethodName:      {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Keys_ListKeys_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_KeyHistory_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_RotateKey_FullMethodName:       {Cost: pipeline.KeyGeneration, Relayed: true},
@@ -49,6 +50,10 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Crypto_Decapsulate_FullMethodName:     {Cost: pipeline.KeyUse, Action: fsm.OpDecapsulate, Relayed: true},
 	vaultpb.Crypto_Batch_FullMethodName:           {Cost: pipeline.Items, Relayed: true},
 	vaultpb.Crypto_Stream_FullMethodName:          {Cost: pipeline.Items},
+
+	// Not relayed: the caller's address is the credential, and the agent would lend its own.
+	vaultpb.Crypto_GetTangAdvertisement_FullMethodName: {Cost: pipeline.KeyUse, Action: fsm.OpTangAdvertise, Anonymous: true},
+	vaultpb.Crypto_RecoverTang_FullMethodName:          {Cost: pipeline.KeyUse, Action: fsm.OpTangRecover, Anonymous: true},
 
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},

@@ -24,6 +24,9 @@ func (s clusterServer) CreateToken(ctx context.Context, r *vaultpb.CreateTokenRe
 				return nil, fmt.Errorf("%w: a SHA-256 hash has 32 bytes, not %d", control.ErrInvalid, len(hash))
 			}
 		}
+		if secret := r.GetAwsSecret(); secret != "" {
+			return tokenReply(s.vault.AWS.Create(ctx, c, g, warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()}, secret))
+		}
 		return tokenReply(s.vault.Members.CreateToken(ctx, c, g, warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()}))
 	})
 }
@@ -66,6 +69,9 @@ func tokenToPB(t fsm.Certificate) *vaultpb.Token {
 	}
 	if signer := t.Session().Signer; signer != (fsm.Fingerprint{}) {
 		pb.ProviderKeySha256 = signer.String()
+	}
+	if terms.AWS {
+		pb.AccessKeyId = warrant.AccessKeyID(t.Serial)
 	}
 	if t.Token.Bound() {
 		pb.ClientKeySha256 = hex.EncodeToString(terms.ClientKey[:])

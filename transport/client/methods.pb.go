@@ -18,6 +18,12 @@ func (c *Client) GetKey(ctx context.Context, in *vaultpb.GetKeyRequest, opts ...
 	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_GetKey_FullMethodName, in, opts)
 }
 
+// ResolveKey finds a key by its id or name, and says what the caller may do with it. It needs the permission to read the key or to
+// use it in any way.
+func (c *Client) ResolveKey(ctx context.Context, in *vaultpb.ResolveKeyRequest, opts ...grpc.CallOption) (*vaultpb.ResolveKeyReply, error) {
+	return invoke[vaultpb.ResolveKeyReply](ctx, c, vaultpb.Keys_ResolveKey_FullMethodName, in, opts)
+}
+
 // ListKeys lists the keys that the caller may see. The list is sorted by name and paginated.
 func (c *Client) ListKeys(ctx context.Context, in *vaultpb.ListKeysRequest, opts ...grpc.CallOption) (*vaultpb.ListKeysReply, error) {
 	return invoke[vaultpb.ListKeysReply](ctx, c, vaultpb.Keys_ListKeys_FullMethodName, in, opts)
@@ -174,6 +180,18 @@ func (c *Client) Rewrap(ctx context.Context, in *vaultpb.RewrapRequest, opts ...
 // directly.
 func (c *Client) Agree(ctx context.Context, in *vaultpb.AgreeRequest, opts ...grpc.CallOption) (*vaultpb.AgreeReply, error) {
 	return invoke[vaultpb.AgreeReply](ctx, c, vaultpb.Crypto_Agree_FullMethodName, in, opts)
+}
+
+// GetTangAdvertisement returns the signed public keys of a machine's Tang key. It needs no credential, and answers only the key's
+// networks. Clevis gets the same at /tang/MACHINE/adv.
+func (c *Client) GetTangAdvertisement(ctx context.Context, in *vaultpb.GetTangAdvertisementRequest, opts ...grpc.CallOption) (*vaultpb.TangReply, error) {
+	return invoke[vaultpb.TangReply](ctx, c, vaultpb.Crypto_GetTangAdvertisement_FullMethodName, in, opts)
+}
+
+// RecoverTang multiplies a point by a machine's Tang key. It needs no credential, and answers only the key's networks. Clevis gets the
+// same at /tang/MACHINE/rec/THUMBPRINT.
+func (c *Client) RecoverTang(ctx context.Context, in *vaultpb.RecoverTangRequest, opts ...grpc.CallOption) (*vaultpb.TangReply, error) {
+	return invoke[vaultpb.TangReply](ctx, c, vaultpb.Crypto_RecoverTang_FullMethodName, in, opts)
 }
 
 // Encapsulate generates a shared key and its ciphertext, using the public key of a decapsulation key.

@@ -64,6 +64,7 @@ func (c Config) warrantToken(asked *vaultpb.CreateTokenRequest, id string) (any,
 		Token: &warrant.Terms{TTL: r.GetTtl().AsDuration(), Networks: r.GetNetworks(), Keys: r.GetKeys()},
 	}
 	copy(g.Key[:], r.GetSecretSha256())
+	g.Token.AWS = r.GetAwsSecret() != ""
 	copy(g.Token.ClientKey[:], r.GetClientKeySha256())
 	signature, err := g.Sign(c.Certificate.PrivateKey)
 	if err != nil {

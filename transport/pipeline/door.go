@@ -133,6 +133,9 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 		}
 	}
 	c.use = usage.Call{Door: r.visitor.door, Address: r.visitor.address, RequestID: id, Refused: &c.refused}
+	if o := r.visitor.origin; o != nil {
+		c.use.RequestID, c.use.Note = o.RequestID, o.Note
+	}
 	if err = d.caughtUp(c, &r); err == nil {
 		err = do(c)
 	}

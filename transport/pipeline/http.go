@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/conclave-vault/conclave/transport/kind"
 )
@@ -27,6 +26,8 @@ type Route struct {
 	Linkable bool
 	// Public lets pages of other origins fetch from here. Paths reach the handler as they were sent, since OCSP puts base64 in them.
 	Public bool
+
+	match func(*http.Request) bool // replaces Prefix: see Direct
 }
 
 // HTTP returns the protocol HTTP/1.1 with these routes. The first that matches gets a request, and the last must have the prefix "/".
@@ -40,7 +41,7 @@ func (s *Pipeline) HTTP(routes ...Route) Protocol {
 	}
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			at := slices.IndexFunc(routes, func(route Route) bool { return strings.HasPrefix(r.URL.Path, route.Prefix) })
+			at := slices.IndexFunc(routes, func(route Route) bool { return route.matches(r) })
 			if at < 0 { // as for CONNECT, which has no path
 				at = len(routes) - 1
 			}

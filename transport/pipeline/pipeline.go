@@ -37,6 +37,10 @@ type Config struct {
 	Logger      *slog.Logger
 	// AllowTLS12 also accepts clients that cannot use TLS 1.3. Optional.
 	AllowTLS12 bool
+	// HostCertificates are shown instead of Certificate to clients that ask for their host names. Optional.
+	HostCertificates HostCertificates
+	// TangListener is a port for Tang over plain HTTP. Optional.
+	TangListener net.Listener
 	// Capacity is how many cores' worth of work clients get, together; 0: three quarters of the machine's.
 	Capacity float64
 	// Memory bounds clients' large requests, unread replies and streams together, in bytes; 0: 256 MiB.
@@ -129,7 +133,9 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 				alpn = append(alpn, name)
 			}
 		}
-		if protocol.Listener != nil {
+		if protocol.plain {
+			all.Go(func() error { return p.acceptPlain(ctx, protocol.Listener, l, control.Clock.Known) })
+		} else if protocol.Listener != nil {
 			all.Go(func() error { return s.greeter(nil, map[string]*handover{"": l}).greetAt(ctx, p, protocol.Listener) })
 		}
 		all.Go(func() error {
@@ -163,6 +169,7 @@ func (s *Pipeline) greeter(alpn []string, others map[string]*handover) greeter {
 	if s.cfg.AllowTLS12 {
 		allowTLS12(config)
 	}
+	s.cfg.HostCertificates.serve(config)
 	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, clock(control.Clock.Known).kept()}
 }
 

@@ -21,6 +21,8 @@ type Protocol struct {
 	Listener net.Listener
 	// Serve accepts connections whose TLS handshake is over. When ctx ends it closes l and its connections, and returns nil.
 	Serve func(ctx context.Context, l net.Listener) error
+
+	plain bool // its Listener has no TLS: see PlainHTTP
 }
 
 // Accept adds a protocol. Call it before Serve.
@@ -29,6 +31,9 @@ func (s *Pipeline) Accept(p Protocol) { s.protocols = append(s.protocols, p) }
 // ConnContext returns the context in which the requests of a connection run. The connection is one that a Protocol has accepted.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	if c, ok := c.(protocolConn); ok {
+		return peer.NewContext(ctx, &peer.Peer{AuthInfo: c.visitor})
+	}
+	if c, ok := c.(plainConn); ok {
 		return peer.NewContext(ctx, &peer.Peer{AuthInfo: c.visitor})
 	}
 	return ctx // its caller is nobody

@@ -21,6 +21,6 @@ func (d *door) recordRefusal(c *call, r request, err error) {
 	}
 	d.record.RefuseAtDoor(quota, who, usage.Entry{
 		Action: cmp.Or(string(c.asked.Action()), string(d.methods[r.method].Action), r.method), KeyID: r.subject, Principal: v.name, Credential: v.serial,
-		Door: v.door, Address: v.address, RequestID: c.use.RequestID, Reason: kind.Received(err).Error(),
+		Door: v.door, Address: v.address, RequestID: c.use.RequestID, Reason: c.use.Reason(kind.Received(err).Error()),
 	})
 }

@@ -40,11 +40,16 @@ func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
 // findToken looks a bearer's token up. Whether it was revoked is asked later, by policy, as for a certificate.
 func (v *visitor) findToken(s *fsm.State) {
 	t := s.CertificateRecord(v.serial)
-	if t == nil || t.Token == nil || subtle.ConstantTimeCompare(t.Key[:], v.secret[:]) != 1 {
+	if t == nil || t.Token == nil || t.Token.Terms.AWS || subtle.ConstantTimeCompare(t.Key[:], v.secret[:]) != 1 {
 		v.err = fmt.Errorf("%w: this cluster has no such token; ask an administrator to create one (conclave token create), or log in again",
 			policy.ErrUnauthenticated)
 		return
 	}
+	v.hold(s, t)
+}
+
+// hold makes the visitor the holder of a token whose secret they have proved, if its terms admit them.
+func (v *visitor) hold(s *fsm.State, t *fsm.Certificate) {
 	id, terms := fsm.ActorOf(s.ClusterID(), t.Role, t.Name), t.Token.Terms
 	v.name, v.until = string(id), t.End().Time()
 	switch {

@@ -37,6 +37,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Keys_CreateKey_FullMethodName       = "/conclave.vault.v1.Keys/CreateKey"
 	Keys_GetKey_FullMethodName          = "/conclave.vault.v1.Keys/GetKey"
+	Keys_ResolveKey_FullMethodName      = "/conclave.vault.v1.Keys/ResolveKey"
 	Keys_ListKeys_FullMethodName        = "/conclave.vault.v1.Keys/ListKeys"
 	Keys_KeyHistory_FullMethodName      = "/conclave.vault.v1.Keys/KeyHistory"
 	Keys_RotateKey_FullMethodName       = "/conclave.vault.v1.Keys/RotateKey"
@@ -65,6 +66,9 @@ type KeysClient interface {
 	CreateKey(ctx context.Context, in *CreateKeyRequest, opts ...grpc.CallOption) (*KeyReply, error)
 	// GetKey returns a key with its versions.
 	GetKey(ctx context.Context, in *GetKeyRequest, opts ...grpc.CallOption) (*KeyReply, error)
+	// ResolveKey finds a key by its id or name, and says what the caller may do with it. It needs the permission to read the key or to
+	// use it in any way.
+	ResolveKey(ctx context.Context, in *ResolveKeyRequest, opts ...grpc.CallOption) (*ResolveKeyReply, error)
 	// ListKeys lists the keys that the caller may see. The list is sorted by name and paginated.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysReply, error)
 	// KeyHistory lists the lifecycle log events of a key, oldest first.
@@ -130,6 +134,16 @@ func (c *keysClient) GetKey(ctx context.Context, in *GetKeyRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(KeyReply)
 	err := c.cc.Invoke(ctx, Keys_GetKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) ResolveKey(ctx context.Context, in *ResolveKeyRequest, opts ...grpc.CallOption) (*ResolveKeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResolveKeyReply)
+	err := c.cc.Invoke(ctx, Keys_ResolveKey_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -306,6 +320,9 @@ type KeysServer interface {
 	CreateKey(context.Context, *CreateKeyRequest) (*KeyReply, error)
 	// GetKey returns a key with its versions.
 	GetKey(context.Context, *GetKeyRequest) (*KeyReply, error)
+	// ResolveKey finds a key by its id or name, and says what the caller may do with it. It needs the permission to read the key or to
+	// use it in any way.
+	ResolveKey(context.Context, *ResolveKeyRequest) (*ResolveKeyReply, error)
 	// ListKeys lists the keys that the caller may see. The list is sorted by name and paginated.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysReply, error)
 	// KeyHistory lists the lifecycle log events of a key, oldest first.
@@ -362,6 +379,9 @@ func (UnimplementedKeysServer) CreateKey(context.Context, *CreateKeyRequest) (*K
 }
 func (UnimplementedKeysServer) GetKey(context.Context, *GetKeyRequest) (*KeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetKey not implemented")
+}
+func (UnimplementedKeysServer) ResolveKey(context.Context, *ResolveKeyRequest) (*ResolveKeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResolveKey not implemented")
 }
 func (UnimplementedKeysServer) ListKeys(context.Context, *ListKeysRequest) (*ListKeysReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKeys not implemented")
@@ -464,6 +484,24 @@ func _Keys_GetKey_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KeysServer).GetKey(ctx, req.(*GetKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_ResolveKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResolveKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).ResolveKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_ResolveKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).ResolveKey(ctx, req.(*ResolveKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -770,6 +808,10 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetKey",
 			Handler:    _Keys_GetKey_Handler,
+		},
+		{
+			MethodName: "ResolveKey",
+			Handler:    _Keys_ResolveKey_Handler,
 		},
 		{
 			MethodName: "ListKeys",
@@ -1151,19 +1193,21 @@ var Classes_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Crypto_Sign_FullMethodName            = "/conclave.vault.v1.Crypto/Sign"
-	Crypto_Verify_FullMethodName          = "/conclave.vault.v1.Crypto/Verify"
-	Crypto_Mac_FullMethodName             = "/conclave.vault.v1.Crypto/Mac"
-	Crypto_VerifyMac_FullMethodName       = "/conclave.vault.v1.Crypto/VerifyMac"
-	Crypto_Encrypt_FullMethodName         = "/conclave.vault.v1.Crypto/Encrypt"
-	Crypto_Decrypt_FullMethodName         = "/conclave.vault.v1.Crypto/Decrypt"
-	Crypto_GenerateDataKey_FullMethodName = "/conclave.vault.v1.Crypto/GenerateDataKey"
-	Crypto_Rewrap_FullMethodName          = "/conclave.vault.v1.Crypto/Rewrap"
-	Crypto_Agree_FullMethodName           = "/conclave.vault.v1.Crypto/Agree"
-	Crypto_Encapsulate_FullMethodName     = "/conclave.vault.v1.Crypto/Encapsulate"
-	Crypto_Decapsulate_FullMethodName     = "/conclave.vault.v1.Crypto/Decapsulate"
-	Crypto_Batch_FullMethodName           = "/conclave.vault.v1.Crypto/Batch"
-	Crypto_Stream_FullMethodName          = "/conclave.vault.v1.Crypto/Stream"
+	Crypto_Sign_FullMethodName                 = "/conclave.vault.v1.Crypto/Sign"
+	Crypto_Verify_FullMethodName               = "/conclave.vault.v1.Crypto/Verify"
+	Crypto_Mac_FullMethodName                  = "/conclave.vault.v1.Crypto/Mac"
+	Crypto_VerifyMac_FullMethodName            = "/conclave.vault.v1.Crypto/VerifyMac"
+	Crypto_Encrypt_FullMethodName              = "/conclave.vault.v1.Crypto/Encrypt"
+	Crypto_Decrypt_FullMethodName              = "/conclave.vault.v1.Crypto/Decrypt"
+	Crypto_GenerateDataKey_FullMethodName      = "/conclave.vault.v1.Crypto/GenerateDataKey"
+	Crypto_Rewrap_FullMethodName               = "/conclave.vault.v1.Crypto/Rewrap"
+	Crypto_Agree_FullMethodName                = "/conclave.vault.v1.Crypto/Agree"
+	Crypto_GetTangAdvertisement_FullMethodName = "/conclave.vault.v1.Crypto/GetTangAdvertisement"
+	Crypto_RecoverTang_FullMethodName          = "/conclave.vault.v1.Crypto/RecoverTang"
+	Crypto_Encapsulate_FullMethodName          = "/conclave.vault.v1.Crypto/Encapsulate"
+	Crypto_Decapsulate_FullMethodName          = "/conclave.vault.v1.Crypto/Decapsulate"
+	Crypto_Batch_FullMethodName                = "/conclave.vault.v1.Crypto/Batch"
+	Crypto_Stream_FullMethodName               = "/conclave.vault.v1.Crypto/Stream"
 )
 
 // CryptoClient is the client API for Crypto service.
@@ -1193,6 +1237,12 @@ type CryptoClient interface {
 	// Agree computes a shared secret from a key agreement key and a peer's public key. Derive a key from the secret; do not use it as a key
 	// directly.
 	Agree(ctx context.Context, in *AgreeRequest, opts ...grpc.CallOption) (*AgreeReply, error)
+	// GetTangAdvertisement returns the signed public keys of a machine's Tang key. It needs no credential, and answers only the key's
+	// networks. Clevis gets the same at /tang/MACHINE/adv.
+	GetTangAdvertisement(ctx context.Context, in *GetTangAdvertisementRequest, opts ...grpc.CallOption) (*TangReply, error)
+	// RecoverTang multiplies a point by a machine's Tang key. It needs no credential, and answers only the key's networks. Clevis gets the
+	// same at /tang/MACHINE/rec/THUMBPRINT.
+	RecoverTang(ctx context.Context, in *RecoverTangRequest, opts ...grpc.CallOption) (*TangReply, error)
 	// Encapsulate generates a shared key and its ciphertext, using the public key of a decapsulation key.
 	Encapsulate(ctx context.Context, in *EncapsulateRequest, opts ...grpc.CallOption) (*EncapsulateReply, error)
 	// Decapsulate recovers the shared key from a ciphertext that Encapsulate produced.
@@ -1305,6 +1355,26 @@ func (c *cryptoClient) Agree(ctx context.Context, in *AgreeRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *cryptoClient) GetTangAdvertisement(ctx context.Context, in *GetTangAdvertisementRequest, opts ...grpc.CallOption) (*TangReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TangReply)
+	err := c.cc.Invoke(ctx, Crypto_GetTangAdvertisement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *cryptoClient) RecoverTang(ctx context.Context, in *RecoverTangRequest, opts ...grpc.CallOption) (*TangReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TangReply)
+	err := c.cc.Invoke(ctx, Crypto_RecoverTang_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *cryptoClient) Encapsulate(ctx context.Context, in *EncapsulateRequest, opts ...grpc.CallOption) (*EncapsulateReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EncapsulateReply)
@@ -1375,6 +1445,12 @@ type CryptoServer interface {
 	// Agree computes a shared secret from a key agreement key and a peer's public key. Derive a key from the secret; do not use it as a key
 	// directly.
 	Agree(context.Context, *AgreeRequest) (*AgreeReply, error)
+	// GetTangAdvertisement returns the signed public keys of a machine's Tang key. It needs no credential, and answers only the key's
+	// networks. Clevis gets the same at /tang/MACHINE/adv.
+	GetTangAdvertisement(context.Context, *GetTangAdvertisementRequest) (*TangReply, error)
+	// RecoverTang multiplies a point by a machine's Tang key. It needs no credential, and answers only the key's networks. Clevis gets the
+	// same at /tang/MACHINE/rec/THUMBPRINT.
+	RecoverTang(context.Context, *RecoverTangRequest) (*TangReply, error)
 	// Encapsulate generates a shared key and its ciphertext, using the public key of a decapsulation key.
 	Encapsulate(context.Context, *EncapsulateRequest) (*EncapsulateReply, error)
 	// Decapsulate recovers the shared key from a ciphertext that Encapsulate produced.
@@ -1423,6 +1499,12 @@ func (UnimplementedCryptoServer) Rewrap(context.Context, *RewrapRequest) (*Rewra
 }
 func (UnimplementedCryptoServer) Agree(context.Context, *AgreeRequest) (*AgreeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Agree not implemented")
+}
+func (UnimplementedCryptoServer) GetTangAdvertisement(context.Context, *GetTangAdvertisementRequest) (*TangReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTangAdvertisement not implemented")
+}
+func (UnimplementedCryptoServer) RecoverTang(context.Context, *RecoverTangRequest) (*TangReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverTang not implemented")
 }
 func (UnimplementedCryptoServer) Encapsulate(context.Context, *EncapsulateRequest) (*EncapsulateReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Encapsulate not implemented")
@@ -1619,6 +1701,42 @@ func _Crypto_Agree_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Crypto_GetTangAdvertisement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTangAdvertisementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CryptoServer).GetTangAdvertisement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Crypto_GetTangAdvertisement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CryptoServer).GetTangAdvertisement(ctx, req.(*GetTangAdvertisementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Crypto_RecoverTang_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoverTangRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CryptoServer).RecoverTang(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Crypto_RecoverTang_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CryptoServer).RecoverTang(ctx, req.(*RecoverTangRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Crypto_Encapsulate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(EncapsulateRequest)
 	if err := dec(in); err != nil {
@@ -1722,6 +1840,14 @@ var Crypto_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Agree",
 			Handler:    _Crypto_Agree_Handler,
+		},
+		{
+			MethodName: "GetTangAdvertisement",
+			Handler:    _Crypto_GetTangAdvertisement_Handler,
+		},
+		{
+			MethodName: "RecoverTang",
+			Handler:    _Crypto_RecoverTang_Handler,
 		},
 		{
 			MethodName: "Encapsulate",

@@ -35,6 +35,8 @@ type Facts struct {
 	Receivers                     int      // that are behind
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
 	Certificate, Authority time.Time
+	// HostCertificate is when the first of the operator's certificates for the API port ends; zero: there is none.
+	HostCertificate time.Time
 	// BackupEvery is 0 if the node makes no backups. BackupAt is zero if it has made none.
 	BackupEvery  time.Duration
 	BackupAt     time.Time
@@ -106,6 +108,7 @@ const (
 	nodeCertificateWithin = 14 * day
 	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
 	compromiseShown       = 30 * day
+	awsCredentialsWithin  = 30 * day
 	missedBackups         = 2
 	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
 )
@@ -170,6 +173,16 @@ var Rules = []Rule{
 			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
 				"only certificates or tokens in the last tenth of their lifetime")
 		}},
+	{Name: "aws-credentials-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
+		Next: "conclave aws credential list",
+		what: func(f Facts) string {
+			return count(f.State.Schedule().CountEndingAWSCredentials(f.Now, awsCredentialsWithin),
+				"AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired")
+		}},
+	{Name: "host-certificate-ending", Severity: Warning,
+		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
+		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},
 	{Name: "keys-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "no new version will replace them, so they will stop signing and encrypting", Next: "conclave key list -o json",
 		what: func(f Facts) string {

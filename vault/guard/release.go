@@ -76,7 +76,7 @@ func (g *Guard) decideLast(ctx context.Context, req Request, first verdict, c ch
 // entry is the record of a use, stamped before the deciding check. Its outcome is 0 if the HSM did nothing with the key.
 func (g *Guard) entry(ctx context.Context, req Request, first verdict, used error) usage.Entry {
 	e := g.blank(ctx, req, first.state)
-	e.KeyID, e.Version, e.Reason = string(first.sel.Key.ID), uint32(first.sel.Version.Version), req.Reason
+	e.KeyID, e.Version, e.Reason = string(first.sel.Key.ID), uint32(first.sel.Version.Version), usage.CallOf(ctx).Reason(req.Reason)
 	e.Key, e.Class = string(first.sel.Key.Name), first.sel.Key.Class
 	e.Outcome, e.Count = outcomeOf(used), req.count
 	return e
@@ -117,7 +117,7 @@ func (g *Guard) refused(ctx context.Context, req Request, err error) {
 	}
 	s := g.cfg.State()
 	e := g.blank(ctx, req, s)
-	e.KeyID, e.Version, e.Reason = string(req.Name), uint32(req.Version), err.Error()
+	e.KeyID, e.Version, e.Reason = string(req.Name), uint32(req.Version), usage.CallOf(ctx).Reason(err.Error())
 	if k := s.KeyRecord(req.Name); k != nil {
 		e.KeyID, e.Key, e.Class = string(k.ID), string(k.Name), k.Class
 	}
@@ -143,7 +143,10 @@ func (g *Guard) withhold(ctx context.Context, e *usage.Entry, why error) error {
 }
 
 // durable says that the record of a use must be on the disk before its result leaves; also of a class that is not known.
-func (v verdict) durable() bool { return v.class == nil || v.class.UsageLog != fsm.UsageBuffered }
+// An unlock by Tang has no login, so its record is the only trace, and no class may lose it.
+func (v verdict) durable() bool {
+	return v.class == nil || v.class.UsageLog != fsm.UsageBuffered || v.req.Op == fsm.OpTangRecover
+}
 
 // forwarded says that a receiver must have read the record, too. The nodes' own certificates never wait for one: without them nobody could call the cluster.
 func (v verdict) forwarded() bool {

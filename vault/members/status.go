@@ -31,7 +31,9 @@ type Config struct {
 	ClusterAddr, APIAddr string
 	// GossipAddr is where this node gossips, told to nodes that ask; empty: it does not.
 	GossipAddr string
-	Token      hsm.Token
+	// TangAddr is where this node serves Tang over plain HTTP, for status; empty: it does not.
+	TangAddr string
+	Token    hsm.Token
 	// Backups says how this node's own backups are; nil: it makes none.
 	Backups func() *BackupStatus
 	// UsageTrouble says what is wrong with this node's usage log; empty: nothing.
@@ -75,6 +77,7 @@ const (
 type NodeStatus struct {
 	ID          fsm.NodeID    `cbor:"id"`
 	Addr        string        `cbor:"addr"`
+	TangAddr    string        `cbor:"tang_addr,omitempty"`
 	Datacenter  string        `cbor:"datacenter"`
 	HSM         string        `cbor:"hsm"`
 	Library     string        `cbor:"hsm_library"`
@@ -421,6 +424,7 @@ func (k *Keeper) local() NodeStatus {
 		Lease:       k.plane.Lease().Valid(), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
 		DiskFree: disk.Free, DiskTotal: disk.Total, DiskFullIn: disk.FullIn, DiskTrouble: disk.Trouble(), UsageTrouble: k.cfg.UsageTrouble(),
 		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices,
+		TangAddr: k.cfg.TangAddr,
 	}
 }
 

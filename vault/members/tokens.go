@@ -15,6 +15,13 @@ import (
 
 // CreateToken records the API token that the caller has signed a warrant for. Issuer is filled in here. The secret stays with the caller.
 func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature) (fsm.Certificate, uint64, error) {
+	return k.CreateSealedToken(ctx, c, g, signature, nil)
+}
+
+// CreateSealedToken is CreateToken with the encrypted secret that an AWS credential has.
+func (k *Keeper) CreateSealedToken(
+	ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature, sealed []byte,
+) (fsm.Certificate, uint64, error) {
 	if name := fsm.HolderName(c.ID.Cluster(), fsm.Role(g.Role), g.Name); name != g.Name {
 		const format = "%w: your signature covers the name, so the node cannot change its spelling: write %.200q, not %.200q"
 		return fsm.Certificate{}, 0, fmt.Errorf(format, control.ErrInvalid, name, g.Name)
@@ -35,6 +42,7 @@ func (k *Keeper) CreateToken(ctx context.Context, c policy.Principal, g warrant.
 	}
 	done, err := k.plane.Write(ctx, c, id, token.Serial, fsm.CreateToken{
 		Record: fsm.RecordCertificate{Certificate: token, Signature: signature, Returning: g.Returning}, Terms: *g.Token,
+		Sealed: sealed,
 	})
 	return k.written(token.Serial, done, err)
 }

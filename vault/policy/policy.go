@@ -215,7 +215,7 @@ func ByRole(d *fsm.Deed, who fsm.Actor) bool {
 func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
 	who := d.Who
 	if role == fsm.RoleNode { // which speaks for itself elsewhere
-		return who == fsm.Nodes && (on.Name.Own() || d.Action == fsm.OpSignStatus)
+		return who == fsm.Nodes && (on.Name.Own() || d.Action == fsm.OpSignStatus || d.Action.ServesTang())
 	}
 	if role == fsm.RoleCandidate {
 		return d.Action == fsm.ReadCeremonies || d.Action == fsm.ActionOf(fsm.CommitEntropy{}) || d.Action == fsm.ActionOf(fsm.AcknowledgeShare{})

@@ -10,6 +10,8 @@ type Call struct {
 	Door      string // protocol by which it came, such as "grpc"
 	Address   string // of the client, with its port
 	RequestID string // as the client calls its request; may be empty
+	// Note is what the protocol says about the request, such as on whose behalf Amazon calls. It is recorded with the reason.
+	Note string
 	// Single: each use needs a record of its own, also while the log summarises the caller's.
 	Single bool
 	// Refused is set when the call's refusal is recorded, so that the door does not record it again; may be nil.
@@ -32,4 +34,12 @@ func CallOf(ctx context.Context) Call {
 		return *c
 	}
 	return Call{}
+}
+
+// Reason returns the text of a record's Reason: the given reason or refusal, and the call's note.
+func (c Call) Reason(given string) string {
+	if given == "" || c.Note == "" {
+		return given + c.Note
+	}
+	return given + " (" + c.Note + ")"
 }

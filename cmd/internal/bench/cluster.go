@@ -271,7 +271,7 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 
 // moreLoads make further rows, in the order of the report. They get the rows so far.
 var moreLoads = []func(*measurement, context.Context, []*load) ([]*load, error){
-	(*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).shareLoads,
+	(*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).awsLoads, (*measurement).shareLoads,
 }
 
 // chosen applies --only.

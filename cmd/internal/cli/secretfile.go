@@ -22,6 +22,7 @@ var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
 // secretMarks stand in the first 64 bytes of files with secrets.
 var secretMarks = []string{
 	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", "CONCLAVE-LOG-KEY-", soft.Magic,
+	"aws_access_key_id", "XksProxyAuthenticationCredential",
 	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
 	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
 }

@@ -39,6 +39,11 @@ type Config struct {
 	API Endpoint `yaml:"api"`
 	// AllowTLS12 lets clients of the API port use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false, which requires TLS 1.3.
 	AllowTLS12 bool `yaml:"allow_tls12"`
+	// HostCertificates lists certificates from a public CA, each for one host name. The API port shows one to HTTPS clients that ask for
+	// its name, as Amazon's KMS does. A certificate is loaded again when its files change.
+	HostCertificates []HostCertificate `yaml:"host_certificates"`
+	// Tang is an address at which the node serves Tang, and nothing else, over plain HTTP. Optional.
+	Tang Endpoint `yaml:"tang"`
 	// Cluster is the address that other nodes call. Required.
 	Cluster Endpoint `yaml:"cluster"`
 	// Gossip is the address at which nodes exchange hints about liveness and addresses. Optional.
@@ -333,7 +338,7 @@ func Parse(b []byte) (Config, error) {
 	if c.Backup.Directory != "" && c.Backup.Keep == 0 {
 		c.Backup.Keep = defaultKeep
 	}
-	for _, e := range []*Endpoint{&c.API, &c.Cluster, &c.Gossip} {
+	for _, e := range []*Endpoint{&c.API, &c.Cluster, &c.Gossip, &c.Tang} {
 		if e.Advertise == "" {
 			e.Advertise = e.Bind
 		}
@@ -344,6 +349,9 @@ func Parse(b []byte) (Config, error) {
 func (c Config) relativeTo(dir string) (Config, error) {
 	dir, err := filepath.Abs(dir)
 	paths := []*string{&c.DataDir, &c.HSM.PIN.File, &c.Join.TokenFile, &c.Traces.CAFile, &c.Backup.Directory, &c.Archive.Directory}
+	for i := range c.HostCertificates {
+		paths = append(paths, &c.HostCertificates[i].Cert, &c.HostCertificates[i].Key)
+	}
 	for i := range c.Syslog {
 		paths = append(paths, &c.Syslog[i].CA, &c.Syslog[i].Cert, &c.Syslog[i].Key)
 	}
@@ -360,6 +368,7 @@ func (c Config) validate() error {
 		fieldError("node", fsm.ValidNodeID(c.Node)),
 		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(),
 		endpoint("api", c.API, true), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
+		endpoint("tang", c.Tang, false), hostCertificates(c.HostCertificates),
 		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", c.Network, "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),
 		c.HSM.validate(), c.Snap.validate(), c.UsageLog.validate(), c.Backup.validate(), peers(c.Peers), receivers(c.Syslog), c.validateSIEM(),

@@ -66,6 +66,10 @@ func TestExample(t *testing.T) {
 		API:     config.Endpoint{Bind: "0.0.0.0:7443", Advertise: "n1.vault.example:7443"},
 		Cluster: config.Endpoint{Bind: "0.0.0.0:7444", Advertise: "n1.vault.example:7444"},
 		Gossip:  config.Endpoint{Bind: "0.0.0.0:7445", Advertise: "192.0.2.11:7445"},
+		Tang:    config.Endpoint{Bind: "0.0.0.0:7500", Advertise: "n1.vault.example:7500"},
+		HostCertificates: []config.HostCertificate{
+			{Host: "xks.vault.example", Cert: filepath.Join(dir, "xks.crt"), Key: filepath.Join(dir, "xks.key")},
+		},
 		HSM: config.HSM{
 			Type: "soft", Soft: config.Soft{Argon2: config.Argon2{Passes: 3, MemoryKiB: 65536, Threads: 2}},
 			PIN: config.PIN{File: filepath.Join(dir, "token.pin")},

@@ -61,6 +61,7 @@ func (n *node) facts() alert.Facts {
 			f.Unenrolled++
 		}
 	}
+	f.HostCertificate = n.hosts.NotAfter()
 	if shown := n.shown.now.Load(); shown != nil && !n.cfg.Witness {
 		f.Certificate = notAfter(shown.Certificate[0])
 	}

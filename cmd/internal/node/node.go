@@ -57,6 +57,7 @@ type node struct {
 	deposited  []byte // the backup key to which this process has sealed the log key
 	membership members.Membership
 	shown      *shown
+	hosts      pipeline.HostCertificates
 	written    atomic.Pointer[members.Membership] // the same as its file has it now, see followRecord
 	journal    *journal.Journal
 	replica    *replica.Replica
@@ -285,6 +286,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	}
 	cfg.Shortening = n.shortening()
 	cfg.CacheKeys = n.cfg.HSM.CacheKeys
+	cfg.TangAddr = n.cfg.Tang.Advertise
 	n.alerts = n.newAlerts()
 	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there
@@ -305,9 +307,17 @@ func (n *node) newAPI(l net.Listener) (err error) {
 	if n.shown, err = openShown(n.cfg.DataDir, n.membership.ClusterID, n.cfg.Node, n.token); err != nil {
 		return fmt.Errorf("the certificate for clients: %w", err)
 	}
+	if n.hosts, err = n.loadHostCertificates(); err != nil {
+		return err
+	}
+	tang, err := n.listenForTang()
+	if err != nil {
+		return err
+	}
 	n.api = transport.New(pipeline.Config{
 		Node: n.cfg.Node, Vault: n.vault, Listener: l, Certificate: n.shown.now.Load, AllowTLS12: n.cfg.AllowTLS12,
 		Logger: n.log, Capacity: n.cfg.Capacity, Memory: n.cfg.ClientMemoryMiB << 20, Metrics: n.newRegistry(), Tracer: n.tracer,
+		HostCertificates: n.hosts, TangListener: tang,
 	}, n.answers())
 	return nil
 }

@@ -231,6 +231,8 @@ func ownUse(name fsm.KeyName) string {
 		return "an authority of the cluster, now or formerly: it signs the nodes' certificates"
 	case name == fsm.FactorKey:
 		return "encrypts the secrets of second factors"
+	case name == fsm.CredentialKey:
+		return "encrypts the secrets of AWS credentials"
 	case name.Own():
 		return "the cluster's own"
 	}

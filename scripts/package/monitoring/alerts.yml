@@ -355,6 +355,20 @@ groups:
           summary: "usage-log-summarised: a summary lacks the time and request ID of each use."
           description: "Run conclave help audit."
 
+      - alert: ConclaveAwsCredentialsEnding
+        expr: max by (job) (conclave_alert{name="aws-credentials-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "aws-credentials-ending: without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it."
+          description: "Run conclave aws credential list."
+
+      - alert: ConclaveHostCertificateEnding
+        expr: conclave_alert{name="host-certificate-ending"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "host-certificate-ending: Amazon's KMS and other HTTPS clients will refuse the node."
+          description: "Run conclave help aws-xks."
+
       - alert: ConclaveRestartNeedsCustodians
         expr: conclave_alert{name="restart-needs-custodians"} == 1
         labels: {severity: warning}

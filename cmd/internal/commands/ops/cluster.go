@@ -236,6 +236,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 			if !req.GetKeepTokens() {
 				e.Say(tokensEnd)
 			}
+			offerAWSRevocation(cmd.Context(), e, c, name)
 		}
 		if err != nil {
 			return err

@@ -20,6 +20,15 @@ api:
   advertise: n1.vault.example:7443
 # true: clients may also use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false.
 allow_tls12: false
+# Certificates from a public CA, which the API port shows to HTTPS clients that ask for these names. Optional.
+host_certificates:
+  - host: xks.vault.example
+    cert: xks.crt
+    key: xks.key
+# Where the node serves Tang over plain HTTP. Optional.
+tang:
+  bind: 0.0.0.0:7500
+  advertise: n1.vault.example:7500
 # Where the other nodes call (consensus and forwarding). Its address must be reachable from every node.
 cluster:
   bind: 0.0.0.0:7444

@@ -1,0 +1,78 @@
+package fsm
+
+import "strings"
+
+// Tang marks one of the two keys with which a machine unlocks its disks. It is fixed when the key is made. The protocol has no
+// login, and anyone in the networks can have the key multiply any point, so such a key serves nothing else.
+type Tang struct {
+	// Networks are those that get an answer, in CIDR notation. Replicas do not parse them: see CreateToken.check.
+	Networks []string `cbor:"1,keyasint,omitempty"`
+}
+
+// The exchange key of a machine is TangKeys + MACHINE. The key that signs its advertisement has TangSigner after that.
+const (
+	TangKeys   = "tang/"
+	TangSigner = "/advertisement"
+)
+
+const (
+	tangExchangeAlgorithm, tangSignerAlgorithm = "ecdh-p256", "ecdsa-p256"
+	maxTangNetworks                            = 16 // every request looks through them
+)
+
+// ServesTang reports whether the action is one that a node does for a client of Tang.
+func (a Action) ServesTang() bool { return a == OpTangRecover || a == OpTangAdvertise }
+
+// checkTang refuses a Tang key that no client could reach, or of which somebody could have a copy.
+func (c CreateKey) checkTang(from origin) error {
+	if c.Tang == nil {
+		return nil
+	}
+	machine, inFolder := strings.CutPrefix(string(c.Name), TangKeys)
+	machine, signs := strings.CutSuffix(machine, TangSigner)
+	algorithm := tangExchangeAlgorithm
+	if signs {
+		algorithm = tangSignerAlgorithm
+	}
+	switch n := len(c.Tang.Networks); {
+	case !inFolder || strings.Contains(machine, "/") || c.Algorithm != algorithm || c.Issues != "":
+		return invalid("a machine's Tang keys are %sMACHINE (%s) and %[1]sMACHINE%[3]s (%[4]s), and MACHINE has no slash: "+
+			"create them with conclave tang create", TangKeys, tangExchangeAlgorithm, TangSigner, tangSignerAlgorithm)
+	case from.elsewhere() || c.Material.Exportable:
+		return invalid("a Tang key cannot be imported or exportable, because a copy would unlock the machine without a log record")
+	case n == 0 || n > maxTangNetworks:
+		return invalid("a Tang key answers 1 to %d networks; this one names %d", maxTangNetworks, n)
+	}
+	for _, network := range c.Tang.Networks {
+		if err := validText("a network", network, maxShort); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// detail is what the lifecycle log says of it.
+func (t *Tang) detail() string {
+	if t == nil {
+		return ""
+	}
+	return " tang=" + strings.Join(t.Networks, ",")
+}
+
+// fitsTang keeps Tang's keys and uses apart from all others.
+func (k *Key) fitsTang(op Action) bool {
+	switch {
+	case k.Tang == nil:
+		return !op.ServesTang()
+	case k.Algorithm == tangSignerAlgorithm:
+		return op == OpTangAdvertise
+	}
+	return op == OpTangRecover
+}
+
+func (a attempt) ifWrongForTang(Permission) Permission {
+	if a.op.ServesTang() {
+		return denyUse(CodeUnsupported, "the key was not made for this part of Tang: see conclave tang create")
+	}
+	return denyUse(CodeUnsupported, "the key serves Tang and nothing else: see conclave help tang")
+}

@@ -1,0 +1,64 @@
+package tang_test
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/conclave-vault/conclave/interop/rig"
+)
+
+// TestClevis follows the guide on a cluster with PKCS #11 nodes, with a LUKS2 header in a file.
+func TestClevis(t *testing.T) {
+	if !rig.Isolated(t) {
+		return
+	}
+	c := rig.Start(t, "--hsm softhsm,soft,softhsm")
+	page := c.Page(t, "tang.md", "10.1.2.0/24", "127.0.0.0/8", "/dev/sda3", "disk.img")
+	c.Run(t, "export PATH=$PATH:/sbin CURL_CA_BUNDLE=$CONCLAVE_CACERT")
+
+	c.Run(t, "conclave tang create laptop -o json >laptop.json")
+	for i := range c.Nodes {
+		roundTrip := fmt.Sprintf(`echo secret | clevis encrypt tang "$(jq '{url: .urls[%d], thp}' laptop.json)" | clevis decrypt`, i)
+		if got := c.Run(t, "for i in 1 2 3 4; do "+roundTrip+"; done"); got != strings.Repeat("secret\n", 4) {
+			t.Errorf("at the API port of node %d: %q", i, got)
+		}
+	}
+
+	settings := page.Take("yaml")
+	c.Configure(t, func(rig.Node) string {
+		address := fmt.Sprint("127.0.0.1:", rig.Port(t))
+		return strings.NewReplacer("0.0.0.0:7500", address, "n1.example.com:7500", address).Replace(settings)
+	}, c.Nodes...)
+	c.Run(t, "unset CURL_CA_BUNDLE")
+	page.Next("tang create")
+	for _, path := range []string{"/api/v1/status", "/v1/sys/health", "/console/", "/metrics", "/kms/xks/v1/health"} {
+		if got := c.Run(t, `curl -s -o /dev/null -w '%{http_code}' "$(jq -r .url db1.json | cut -d/ -f1-3)`+path+`"`); got != "404" {
+			t.Errorf("the plain port answers %s with %s", path, got)
+		}
+	}
+	c.Run(t, "printf offline >passphrase; truncate -s 32M disk.img")
+	c.Run(t, "cryptsetup luksFormat -q --type luks2 --pbkdf pbkdf2 --pbkdf-force-iterations 1000 disk.img passphrase")
+	page.Next("luks bind")
+	page.Next("key suspend")
+	const unlock = "clevis luks pass -d disk.img -s 1 | cryptsetup open --test-passphrase disk.img"
+	c.Run(t, unlock)
+
+	c.Run(t, "cp disk.img bound-before.img")
+	page.Next("key rotate")
+	c.Run(t, unlock)
+	c.Run(t, strings.ReplaceAll(unlock, "disk.img", "bound-before.img"))
+	c.Run(t, "conclave key compromise tang/db1 --version 1 --reason test")
+	c.Refuses(t, strings.ReplaceAll(unlock, "disk.img", "bound-before.img"))
+
+	c.Run(t, "conclave key rotate tang/db1/advertisement")
+	c.Run(t, `echo secret | clevis encrypt tang "$(jq '{url, thp}' db1.json)" | clevis decrypt`) // with the earlier thumbprint
+
+	down := c.Nodes[0]
+	if down == c.Leader(t) {
+		down = c.Nodes[1]
+	}
+	down.Signal(t, syscall.SIGKILL)
+	c.Run(t, unlock)
+}

@@ -1,0 +1,2 @@
+// Package tang has the tests of Clevis and cryptsetup.
+package tang

@@ -1,0 +1,111 @@
+package pipeline
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/conclave-vault/conclave/vault/textfile"
+)
+
+// HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It follows its two files.
+type HostCertificate struct {
+	host, certFile, keyFile string
+	log                     *slog.Logger
+
+	mu      sync.Mutex
+	current *tls.Certificate
+	read    [2]os.FileInfo // the files as they were at the last attempt to load them; nil for one that was missing
+}
+
+// LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
+func LoadHostCertificate(host, certFile, keyFile string, log *slog.Logger) (*HostCertificate, error) {
+	h := &HostCertificate{host: host, certFile: certFile, keyFile: keyFile, log: log}
+	h.read = h.stat()
+	return h, h.load()
+}
+
+func (h *HostCertificate) stat() (now [2]os.FileInfo) {
+	now[0], _ = os.Stat(h.certFile) // load reports what is wrong
+	now[1], _ = os.Stat(h.keyFile)
+	return now
+}
+
+func unchanged(a, b os.FileInfo) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size() && a.Mode() == b.Mode()
+}
+
+func (h *HostCertificate) load() error {
+	pair, err := textfile.ReadKeyPair(h.certFile, h.keyFile)
+	if err == nil {
+		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+	}
+	if err == nil {
+		err = pair.Leaf.VerifyHostname(h.host)
+	}
+	if err != nil {
+		return fmt.Errorf("the certificate for %s in %s: %w", h.host, h.certFile, err)
+	}
+	h.current = &pair
+	return nil
+}
+
+// get returns the certificate, after loading it again if a file has changed. That check costs far less than the handshake. While the
+// files are unusable, as between the renewal of one and of the other, the previous certificate stays.
+func (h *HostCertificate) get() *tls.Certificate {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if now := h.stat(); !unchanged(now[0], h.read[0]) || !unchanged(now[1], h.read[1]) {
+		h.read = now
+		if err := h.load(); err != nil {
+			h.log.Warn("a host certificate was not reloaded, and the previous one stays in use", "err", err)
+		} else {
+			h.log.Info("a host certificate was reloaded", "host", h.host, "not_after", h.current.Leaf.NotAfter)
+		}
+	}
+	return h.current
+}
+
+// HostCertificates are those of a node.
+type HostCertificates []*HostCertificate
+
+// NotAfter is when the first of them expires; zero if there is none.
+func (all HostCertificates) NotAfter() (first time.Time) {
+	for _, h := range all {
+		if end := h.get().Leaf.NotAfter; first.IsZero() || end.Before(first) {
+			first = end
+		}
+	}
+	return first
+}
+
+// serve makes a server's configuration show each certificate to the clients that ask for its host (SNI). A client that offers only
+// HTTP/2 is one of gRPC and verifies by the cluster's CA, so it keeps getting the node's certificate under every name.
+func (all HostCertificates) serve(config *tls.Config) {
+	if len(all) == 0 {
+		return
+	}
+	if config.MinVersion < tls.VersionTLS13 { // unlike the node's key, an operator's may be RSA
+		config.CipherSuites = append(config.CipherSuites, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+			tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256)
+	}
+	own := config.GetCertificate
+	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		grpc := slices.Contains(hello.SupportedProtos, protocolGRPC) && !slices.Contains(hello.SupportedProtos, protocolHTTP)
+		for _, h := range all {
+			if !grpc && strings.EqualFold(h.host, hello.ServerName) {
+				return h.get(), nil
+			}
+		}
+		return own(hello)
+	}
+}

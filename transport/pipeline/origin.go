@@ -1,0 +1,62 @@
+package pipeline
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Direct returns a route for a protocol that must read a request before it can say who calls. The handler gets every request that
+// match accepts, with its path as it was sent. It bounds what it reads, calls RunAs, and answers through Release. Cookies and client
+// certificates count for nothing there, so a page of another origin gains nothing by making a browser call it.
+func Direct(match func(*http.Request) bool, handler http.Handler) Route {
+	return Route{match: match, Handler: handler, Public: true, Probe: func(*http.Request) bool { return true }}
+}
+
+func (route Route) matches(r *http.Request) bool {
+	if route.match != nil {
+		return route.match(r)
+	}
+	return strings.HasPrefix(r.URL.Path, route.Prefix)
+}
+
+// Origin is what a protocol says about the sender of one request.
+type Origin struct {
+	// Protocol is what the usage log and traces call it.
+	Protocol string
+	// Signature proves who calls. If it is nil the caller is anonymous, whatever certificate the connection has.
+	Signature *Signature
+	// RequestID and Note go into the usage log, once the signature is verified. The protocol bounds them, and makes them printable.
+	RequestID, Note string
+}
+
+var errAnonymous = fmt.Errorf("%w: the protocol has no login", policy.ErrUnauthenticated)
+
+// RunAs is Run for a request whose Origin says who calls. If the signature is not accepted, the refusal is recorded and do does not run.
+func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context) error) error {
+	c := visitorOf(ctx)
+	v := &visitor{
+		CommonAuthInfo: c.CommonAuthInfo, door: o.Protocol, remote: c.remote, address: c.address, from: c.from, clock: c.clock,
+		conn: c.conn, exit: c.exit, err: errAnonymous,
+	}
+	ctx = peer.NewContext(ctx, &peer.Peer{Addr: v.remote, AuthInfo: v})
+	proved := o.Signature == nil || s.verifyHere(v, o.Signature) // before the slot is taken, so that it counts against the holder
+	return s.Run(ctx, Request{Name: o.Protocol}, func(ctx context.Context) error {
+		if !proved {
+			if err := s.verifySettled(ctx, v, o.Signature); err != nil {
+				return s.door.answer(ctx, request{method: o.Protocol, visitor: v}, func(context.Context) error { return err })
+			}
+		}
+		v.origin = o
+		return do(ctx)
+	})
+}
+
+// AddressOf returns the address that the request of ctx came from, also of an anonymous caller. It is the zero address if there is none.
+func AddressOf(ctx context.Context) netip.Addr { return visitorOf(ctx).from }

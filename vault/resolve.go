@@ -1,0 +1,74 @@
+package vault
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/keyops"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Resolved is what a protocol must know of a key to use it, and to say in its own terms why a use was refused.
+type Resolved struct {
+	Key *fsm.Key
+	// Enabled: the primary version is active, and nothing else stops it.
+	Enabled bool
+	// Supported are the uses that fit the key, as grants name them. Permitted are those of them that the caller has the right to.
+	Supported, Permitted []fsm.Action
+	Index                uint64
+}
+
+// Resolve finds a key by its name or its id, for a caller who may read it or use it in any way. Bound is the context of the intended use.
+func (ks *Keys) Resolve(ctx context.Context, c policy.Principal, name fsm.KeyName, id fsm.KeyID, bound Context) (Resolved, error) {
+	policy.Note(ctx, fsm.ReadKey)
+	if name != "" && id != "" {
+		return Resolved{}, fmt.Errorf("%w: give either the name or the id of a key", control.ErrInvalid)
+	}
+	nameIn := func(s *fsm.State) fsm.KeyName {
+		if k := s.KeyRecordByID(id); k != nil {
+			return k.Name
+		}
+		return name
+	}
+	if s, local := ks.guard.Local(nameIn(ks.plane.State())); local {
+		if r, err := resolve(s, c, nameIn(s), bound); err == nil {
+			return r, nil
+		}
+	}
+	s, err := ks.plane.Current(ctx) // before a refusal, as for a use
+	if err != nil {
+		return Resolved{}, err
+	}
+	return resolve(s, c, nameIn(s), bound)
+}
+
+func resolve(s *fsm.State, c policy.Principal, name fsm.KeyName, bound Context) (Resolved, error) {
+	on := s.OfKey(name)
+	on.Context = bound
+	unreadable := policy.Authorize(s, c, fsm.ReadKey, on)
+	k := on.Key
+	if k == nil && unreadable != nil {
+		return Resolved{}, unreadable
+	} else if k == nil {
+		return Resolved{}, fmt.Errorf("%w: there is no such key", guard.ErrNotFound)
+	}
+	primary := k.PrimaryVersion()
+	r := Resolved{Key: k, Enabled: primary.State == fsm.StateActive, Index: s.Applied()}
+	for _, op := range keyops.Of(k.Algorithm, "").All {
+		p := s.Permit(op, k, primary, "")
+		if p.Code == fsm.CodeUnsupported { // the key has another purpose
+			continue
+		}
+		r.Enabled, r.Supported = r.Enabled && p.Allowed, append(r.Supported, op.Granted())
+		if policy.Authorize(s, c, op, on) == nil {
+			r.Permitted = append(r.Permitted, op.Granted())
+		}
+	}
+	if len(r.Permitted) == 0 && unreadable != nil {
+		return Resolved{}, unreadable
+	}
+	return r, nil
+}

@@ -1,0 +1,188 @@
+package vault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/tangkey"
+)
+
+// A client of Tang has no credential. The node checks its address against the key's networks, and then uses the key in its own name.
+// The guard applies the key's state, class and budget as for any caller, and the usage log has the client's address.
+
+func checkTangNetworks(t *fsm.Tang) error {
+	if t == nil {
+		return nil
+	}
+	for _, network := range t.Networks {
+		if err := policy.CheckNetwork(network); err != nil {
+			return fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		}
+	}
+	return nil
+}
+
+// settledTang runs find with this node's state. Before a refusal it catches up, because the key or version may be a moment old.
+func (cr *Crypto) settledTang(ctx context.Context, find func(*fsm.State) error) error {
+	if find(cr.plane.State()) == nil {
+		return nil
+	}
+	s, err := cr.plane.Current(ctx)
+	if err != nil {
+		return err
+	}
+	return find(s)
+}
+
+// tangKey finds a Tang key that answers an address. Other addresses cannot tell whether there is one.
+func tangKey(s *fsm.State, name fsm.KeyName, from netip.Addr) (*fsm.Key, error) {
+	k := s.KeyRecord(name)
+	if k == nil || k.Tang == nil || !slices.ContainsFunc(k.Tang.Networks, func(network string) bool {
+		p, err := netip.ParsePrefix(network)
+		return err == nil && p.Contains(from)
+	}) {
+		return nil, fmt.Errorf("%w: no Tang key of this name answers %s", policy.ErrDenied, from)
+	}
+	return k, nil
+}
+
+// tangVersion finds the version of a key that has a thumbprint.
+func tangVersion(k *fsm.Key, thumbprint string) (fsm.Version, error) {
+	for _, v := range slices.Backward(k.Versions) {
+		if public, err := tangkey.ParsePublicKey(v.PublicKey); err == nil && public.HasThumbprint(thumbprint) {
+			return v.Version, nil
+		}
+	}
+	return 0, fmt.Errorf("%w: key %s has no version with this thumbprint", guard.ErrNotFound, k.Name)
+}
+
+func (cr *Crypto) tangRequest(op fsm.Action, name fsm.KeyName, n fsm.Version) guard.Request {
+	return guard.Request{Caller: cr.plane.Self(cr.plane.State()), Op: op, Name: name, Version: n}
+}
+
+// unattended refuses a key whose class demands an approval for each use: nobody could ask for it in a booting machine's name.
+func unattended(s *fsm.State, k *fsm.Key) error {
+	if class := s.Classes().Record(k.Class); class != nil && class.Approval(fsm.ApprovalUse).Quorum > 0 {
+		return fmt.Errorf("%w: class %s demands it for each use, and a client of Tang cannot ask for it", guard.ErrNeedsApproval, k.Class)
+	}
+	return nil
+}
+
+// RecoverTang multiplies a client's point, a JWK, with the version of an exchange key that has the thumbprint. It is one use of the key.
+func (cr *Crypto) RecoverTang(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string, jwk []byte) (Output, error) {
+	policy.Note(ctx, fsm.OpTangRecover)
+	var version fsm.Version
+	err := cr.settledTang(ctx, func(s *fsm.State) error {
+		k, err := tangKey(s, name, from)
+		if err != nil {
+			return err
+		}
+		if version, err = tangVersion(k, thumbprint); err != nil {
+			return err
+		}
+		return unattended(s, k)
+	})
+	if err != nil {
+		return Output{}, err
+	}
+	point, err := tangkey.ParseJWK(jwk)
+	if err != nil {
+		return Output{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
+	var out Output
+	request := cr.tangRequest(fsm.OpTangRecover, name, version)
+	sel, err := cr.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, s guard.Selected) error {
+		public, err := tangkey.ParsePublicKey(s.Version.PublicKey)
+		if err != nil {
+			return err
+		}
+		product, err := tangkey.Multiply(public, point, func(peer []byte) ([]byte, error) { return k.Agree(ctx, peer) })
+		if err == nil {
+			out.Bytes, err = product.JWK()
+		}
+		return err
+	})
+	if errors.Is(err, tangkey.ErrPoint) {
+		err = fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
+	return finish(out, sel, err)
+}
+
+// AdvertiseTang returns the primary versions of a machine's two keys as a JWS, which the primary signing version has signed.
+// If a thumbprint names an earlier signing version, that one is listed and signs too: Clevis accepts a pinned key only so.
+func (cr *Crypto) AdvertiseTang(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string) (Output, error) {
+	policy.Note(ctx, fsm.OpTangAdvertise)
+	var signer *fsm.Key
+	var asked fsm.Version
+	err := cr.settledTang(ctx, func(s *fsm.State) error {
+		exchange, err := tangKey(s, name, from)
+		if err != nil {
+			return err
+		}
+		if signer, err = tangKey(s, name+fsm.TangSigner, from); err != nil {
+			return err
+		}
+		if thumbprint != "" {
+			if asked, err = tangVersion(signer, thumbprint); err != nil {
+				return err
+			}
+		}
+		return unattended(s, exchange)
+	})
+	if err != nil {
+		return Output{}, err
+	}
+	exchange, err := cr.guard.Inspect(ctx, cr.tangRequest(fsm.OpTangRecover, name, 0))
+	if err != nil {
+		return Output{}, err
+	}
+	if state := exchange.Version.State; state != fsm.StateActive { // it still unlocks, but nothing new may be bound to it
+		return Output{}, fmt.Errorf("%w: key %s is %s; rotate it before you bind a volume", guard.ErrKeyState, name, state)
+	}
+	signers := []fsm.KeyVersion{signer.PrimaryVersion()}
+	if earlier, found := signer.Version(asked); found && asked != signer.Primary {
+		signers = append(signers, earlier)
+	}
+	return cr.signTang(ctx, exchange.Version, signer.Name, signers)
+}
+
+// signTang makes the advertisement of an exchange key and of some versions of the signing key, each of which signs it.
+func (cr *Crypto) signTang(ctx context.Context, exchange fsm.KeyVersion, signer fsm.KeyName, signers []fsm.KeyVersion) (Output, error) {
+	var public []tangkey.Point
+	for _, v := range append([]fsm.KeyVersion{exchange}, signers...) {
+		point, err := tangkey.ParsePublicKey(v.PublicKey)
+		if err != nil { // only a destroyed version has none
+			return Output{}, fmt.Errorf("%w: %s version %d is %s", guard.ErrKeyState, signer, v.Version, v.State)
+		}
+		public = append(public, point)
+	}
+	advertisement, err := tangkey.Advertise(public[0], public[1:])
+	if err != nil {
+		return Output{}, err
+	}
+	var signed guard.Selected
+	for _, v := range signers {
+		var der []byte
+		request := cr.tangRequest(fsm.OpTangAdvertise, signer, v.Version)
+		signed, err = cr.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, _ guard.Selected) (err error) {
+			der, err = k.Sign(ctx, hsm.SignInput{Message: advertisement.Message()})
+			return err
+		})
+		if err == nil {
+			err = advertisement.Add(der)
+		}
+		if err != nil {
+			return Output{}, err
+		}
+	}
+	body, err := advertisement.JSON()
+	return finish(Output{Bytes: body}, signed, err)
+}
