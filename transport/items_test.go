@@ -103,7 +103,7 @@ func kindsOf(reply *vaultpb.BatchReply) string {
 func TestEveryUnaryKeyOperationIsAnItem(t *testing.T) {
 	s := newShop(t, transporttest.Start(t, "n1"))
 	operations := (&vaultpb.Item{}).ProtoReflect().Descriptor().Oneofs().ByName("operation").Fields()
-	if methods := len(vaultpb.Crypto_ServiceDesc.Methods) - 1; operations.Len() != methods { // less Batch
+	if methods := len(vaultpb.Crypto_ServiceDesc.Methods) - 3; operations.Len() != methods { // less Batch, and the two of Tang
 		t.Fatalf("%d operations for %d methods", operations.Len(), methods)
 	}
 	for i := range operations.Len() {
