@@ -29,7 +29,7 @@ product() {
 }
 
 # What several rows share.
-issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
+issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
 aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/aws cmd/internal/commands/ops/aws'
 p11='transport/p11/ cmd/internal/commands/ops/p11'

@@ -45,7 +45,7 @@ func unchanged(a, b os.FileInfo) bool {
 }
 
 func (h *HostCertificate) load() error {
-	pair, err := textfile.ReadKeyPair(h.certFile, h.keyFile)
+	pair, err := textfile.ReadKeyPair(h.certFile, h.keyFile, "")
 	if err == nil {
 		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
 	}

@@ -16879,6 +16879,7 @@ type Issuer struct {
 	Warnings          []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                                             // warnings about the issuing version, and about compromised versions that are not revoked
 	TrustingRules     []string               `protobuf:"bytes,9,rep,name=trusting_rules,json=trustingRules,proto3" json:"trusting_rules,omitempty"`              // trust rules of this cluster that admit clients of one of its versions; omitted from lists
 	TrustingProviders []string               `protobuf:"bytes,10,rep,name=trusting_providers,json=trustingProviders,proto3" json:"trusting_providers,omitempty"` // providers whose servers this cluster verifies with one of its versions; omitted from lists
+	Imported          bool                   `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                                           // a version of the key was imported, so a copy outside the cluster can issue without a record
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -16983,6 +16984,13 @@ func (x *Issuer) GetTrustingProviders() []string {
 	return nil
 }
 
+func (x *Issuer) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 type IssuerCertificate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -16996,6 +17004,7 @@ type IssuerCertificate struct {
 	Usages        []string `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
 	PathLength    *uint32  `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: unlimited
 	Warning       string   `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // human-readable: the most serious problem with this version or its chain; empty: no problem
+	Imported      bool     `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                            // this version of the key was imported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -17100,16 +17109,23 @@ func (x *IssuerCertificate) GetWarning() string {
 	return ""
 }
 
+func (x *IssuerCertificate) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 // Template defines what may be issued. To allow its use, grant key.issue with the context template=NAME.
 type Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Patterns of allowed names. For x509: dns:*.example.com, dns:**.example.com, ip:10.0.0.0/8, email:{user}@example.com,
 	// uri:spiffe://example.com/ns/*, cn:Example *. For ssh: user:{user}, or host:*.example.com and ip:10.0.0.0/8. For jwt: sub:{user} and
-	// aud:https://api.example.com.
+	// aud:https://api.example.com. An x509 template can have a pattern for each kind of name in IssueX509Request.
 	Names     []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	Usages    []string `protobuf:"bytes,3,rep,name=usages,proto3" json:"usages,omitempty"`        // for x509: server, client, code, email; for ssh: extensions, such as permit-pty
-	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes (O, OU, C, ST, L); for ssh: critical options; for jwt: claims
+	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes, such as O, which may repeat; for ssh: critical options; for jwt: claims
 	Policies  []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`    // for x509: object identifiers of certificate policies
 	Wildcards bool     `protobuf:"varint,6,opt,name=wildcards,proto3" json:"wildcards,omitempty"` // allows wildcard certificates, such as *.example.com
 	// Default lifetime; absent: 30 days for x509, 8 hours for ssh, 15 minutes for jwt, or max_life if that is shorter.
@@ -17538,6 +17554,135 @@ func (x *ListIssuersReply) GetIndex() uint64 {
 	return 0
 }
 
+type CheckIssuerRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // name of the planned key
+	Issues string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"` // x509, ssh or jwt
+	Class  string                 `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`   // empty: standard
+	Url    string                 `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`       // as in SetIssuerRequest; empty: not published
+	// The planned call of IssueAuthority; its key and csr are ignored. Without a name, it stands for a call of RequestCertificate.
+	Certificate   *IssueAuthorityRequest `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Chain         string                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"` // instead of certificate, for a key that will be imported: its chain, as in SetIssuerRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerRequest) Reset() {
+	*x = CheckIssuerRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerRequest) ProtoMessage() {}
+
+func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
+func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+}
+
+func (x *CheckIssuerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetIssues() string {
+	if x != nil {
+		return x.Issues
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetCertificate() *IssueAuthorityRequest {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *CheckIssuerRequest) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+type CheckIssuerReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerReply) Reset() {
+	*x = CheckIssuerReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerReply) ProtoMessage() {}
+
+func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
+func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+}
+
+func (x *CheckIssuerReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type SetIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -17550,7 +17695,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17562,7 +17707,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17575,7 +17720,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -17617,7 +17762,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17629,7 +17774,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17642,7 +17787,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -17677,7 +17822,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17689,7 +17834,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17702,7 +17847,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -17729,14 +17874,14 @@ func (x *DeleteTemplateRequest) GetTemplate() string {
 type RequestCertificateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and any of O, OU, C, ST, L
+	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and attributes such as O, OU, C and DC, which may repeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17748,7 +17893,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17761,7 +17906,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -17788,7 +17933,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17800,7 +17945,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17813,7 +17958,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -17836,7 +17981,7 @@ type IssueAuthorityRequest struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                // name of the issuer that signs
 	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                  // the issuer whose primary version is certified; equal to name for a root CA; set either this or csr
 	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`                                  // PEM request of an external CA
-	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and any of O, OU, C, ST, L; empty: the subject of the csr
+	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and attributes such as O, OU, C and DC, which may repeat; empty: the subject of the csr
 	Life          *durationpb.Duration   `protobuf:"bytes,6,opt,name=life,proto3" json:"life,omitempty"`                                // absent: 10 years for a root CA, otherwise 3 years
 	PathLength    uint32                 `protobuf:"varint,7,opt,name=path_length,json=pathLength,proto3" json:"path_length,omitempty"` // maximum number of CA levels below it
 	Permitted     []string               `protobuf:"bytes,8,rep,name=permitted,proto3" json:"permitted,omitempty"`                      // name constraints (RFC 5280 §4.2.1.10): dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com
@@ -17850,7 +17995,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17862,7 +18007,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17875,7 +18020,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -17963,22 +18108,23 @@ func (x *IssueAuthorityRequest) GetUris() []string {
 }
 
 type IssueX509Request struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
-	Template      string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
-	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`          // PEM (PKCS #10); only its public key and names are used; set either this or key
-	Key           string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`          // a key of the cluster, whose primary version is certified
-	Names         []string               `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`      // dns:www.example.com, ip:10.1.2.3, email:…, uri:…, cn:…; empty: those of the csr
-	Life          *durationpb.Duration   `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
-	Shorten       bool                   `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
+	Template  string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
+	Csr       string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"` // PEM (PKCS #10); only its public key and names are used; set either this or key
+	Key       string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"` // a key of the cluster, whose primary version is certified
+	// dns:www.example.com, ip:10.1.2.3, email:…, uri:…, upn:…, cn:…, subject:O=…, dn:…, rid:…, other:OID;UTF8:…; empty: those of the csr
+	Names         []string             `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`
+	Life          *durationpb.Duration `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
+	Shorten       bool                 `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17990,7 +18136,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18003,7 +18149,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -18076,7 +18222,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18088,7 +18234,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18101,7 +18247,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -18159,7 +18305,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18171,7 +18317,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18184,7 +18330,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -18237,7 +18383,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18249,7 +18395,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18262,7 +18408,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -18327,7 +18473,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18339,7 +18485,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18352,7 +18498,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -18400,7 +18546,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18412,7 +18558,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18425,7 +18571,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -18456,7 +18602,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18468,7 +18614,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18481,7 +18627,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -18537,7 +18683,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18549,7 +18695,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18562,7 +18708,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -18587,20 +18733,23 @@ func (x *ListIssuedReply) GetIndex() uint64 {
 }
 
 type RevokeIssuedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Serial        string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
-	Certificate   string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
-	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RequestId   string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Serial      string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
+	Certificate string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
+	Cause       string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
+	Reason      string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
+	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
+	// is accepted, and stays on the CRL until the CA's certificate expires.
+	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18612,7 +18761,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18625,7 +18774,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -18670,6 +18819,13 @@ func (x *RevokeIssuedRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeIssuedRequest) GetImportedVersion() uint32 {
+	if x != nil {
+		return x.ImportedVersion
+	}
+	return 0
+}
+
 type GetPublishedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -18683,7 +18839,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18695,7 +18851,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18708,7 +18864,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -18743,7 +18899,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18755,7 +18911,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18768,7 +18924,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -18807,7 +18963,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18819,7 +18975,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18832,7 +18988,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *Custodian) GetName() string {
@@ -18888,7 +19044,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18900,7 +19056,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18913,7 +19069,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *RosterNode) GetId() string {
@@ -18947,7 +19103,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18959,7 +19115,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18972,7 +19128,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -19008,7 +19164,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19020,7 +19176,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19033,7 +19189,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -19128,7 +19284,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19140,7 +19296,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19153,7 +19309,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -19218,7 +19374,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19230,7 +19386,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19243,7 +19399,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -19293,7 +19449,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19305,7 +19461,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19318,7 +19474,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -19359,7 +19515,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19371,7 +19527,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19384,7 +19540,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -19420,7 +19576,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19432,7 +19588,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19445,7 +19601,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -19514,7 +19670,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19526,7 +19682,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19539,7 +19695,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -19566,7 +19722,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19578,7 +19734,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19591,7 +19747,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -19620,7 +19776,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19632,7 +19788,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19645,7 +19801,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -19688,7 +19844,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19700,7 +19856,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19713,7 +19869,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -19750,7 +19906,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19762,7 +19918,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19775,7 +19931,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -19827,7 +19983,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19839,7 +19995,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19852,7 +20008,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -19909,7 +20065,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19921,7 +20077,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19934,7 +20090,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -19977,7 +20133,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19989,7 +20145,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20002,7 +20158,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -20045,7 +20201,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20057,7 +20213,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20070,7 +20226,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -20111,7 +20267,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20123,7 +20279,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20136,7 +20292,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -20165,7 +20321,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20177,7 +20333,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20190,7 +20346,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -20232,7 +20388,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20244,7 +20400,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20257,7 +20413,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -20295,7 +20451,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20307,7 +20463,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20320,7 +20476,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -20376,7 +20532,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20388,7 +20544,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20401,7 +20557,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -20437,7 +20593,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20449,7 +20605,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20462,7 +20618,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -20505,7 +20661,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20517,7 +20673,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20530,7 +20686,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -20574,7 +20730,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20586,7 +20742,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20599,7 +20755,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -20649,7 +20805,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20661,7 +20817,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20674,7 +20830,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -20718,7 +20874,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20730,7 +20886,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20743,7 +20899,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -20791,7 +20947,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20803,7 +20959,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20816,7 +20972,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -20842,7 +20998,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20854,7 +21010,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20867,7 +21023,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -20887,7 +21043,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20899,7 +21055,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20912,7 +21068,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -20939,7 +21095,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20951,7 +21107,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20964,7 +21120,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -21008,7 +21164,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21020,7 +21176,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21033,7 +21189,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *Ceremony) GetId() string {
@@ -21182,7 +21338,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21194,7 +21350,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21207,7 +21363,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -21257,7 +21413,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21269,7 +21425,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21282,7 +21438,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -21327,7 +21483,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21339,7 +21495,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21352,7 +21508,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -21407,7 +21563,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21419,7 +21575,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21432,7 +21588,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -21462,7 +21618,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21474,7 +21630,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21487,7 +21643,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -21533,7 +21689,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21545,7 +21701,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21558,7 +21714,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 type GetRostersReply struct {
@@ -21575,7 +21731,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21587,7 +21743,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21600,7 +21756,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -21647,7 +21803,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21659,7 +21815,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21672,7 +21828,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -21692,7 +21848,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21704,7 +21860,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21717,7 +21873,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -21749,7 +21905,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21761,7 +21917,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21774,7 +21930,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *NodeView) GetNode() string {
@@ -21829,7 +21985,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21841,7 +21997,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21854,7 +22010,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -21885,7 +22041,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21897,7 +22053,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21910,7 +22066,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -23507,7 +23663,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x90\x03\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xac\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -23519,7 +23675,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bwarnings\x18\b \x03(\tR\bwarnings\x12%\n" +
 	"\x0etrusting_rules\x18\t \x03(\tR\rtrustingRules\x12-\n" +
 	"\x12trusting_providers\x18\n" +
-	" \x03(\tR\x11trustingProviders\"\xd0\x02\n" +
+	" \x03(\tR\x11trustingProviders\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimported\"\xec\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -23532,7 +23689,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vpath_length\x18\t \x01(\rH\x00R\n" +
 	"pathLength\x88\x01\x01\x12\x18\n" +
 	"\awarning\x18\n" +
-	" \x01(\tR\awarningB\x0e\n" +
+	" \x01(\tR\awarning\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimportedB\x0e\n" +
 	"\f_path_length\"\xb7\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -23569,7 +23727,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10ListIssuersReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuerR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"z\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x01\n" +
+	"\x12CheckIssuerRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\tR\x05class\x12\x10\n" +
+	"\x03url\x18\x04 \x01(\tR\x03url\x12J\n" +
+	"\vcertificate\x18\x05 \x01(\v2(.conclave.vault.v1.IssueAuthorityRequestR\vcertificate\x12\x14\n" +
+	"\x05chain\x18\x06 \x01(\tR\x05chain\"(\n" +
+	"\x10CheckIssuerReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"z\n" +
 	"\x10SetIssuerRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -23665,7 +23832,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListIssuedReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuedR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xb0\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xdb\x01\n" +
 	"\x13RevokeIssuedRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -23673,7 +23840,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x14\n" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"S\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12)\n" +
+	"\x10imported_version\x18A \x01(\rR\x0fimportedVersion\"S\n" +
 	"\x13GetPublishedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
@@ -24096,11 +24264,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vEnrolFactor\x12%.conclave.vault.v1.EnrolFactorRequest\x1a#.conclave.vault.v1.EnrolFactorReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:enrol\x12\x83\x01\n" +
 	"\x0eAddSecurityKey\x12(.conclave.vault.v1.AddSecurityKeyRequest\x1a\x1d.conclave.vault.v1.OrderReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/factor:addSecurityKey\x12~\n" +
 	"\fVerifyFactor\x12&.conclave.vault.v1.VerifyFactorRequest\x1a$.conclave.vault.v1.VerifyFactorReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/factor:verify\x12t\n" +
-	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xd4\x0e\n" +
+	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xdc\x0f\n" +
 	"\aIssuers\x12s\n" +
 	"\tGetIssuer\x12#.conclave.vault.v1.GetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/issuers/{name=**}\x12r\n" +
 	"\vListIssuers\x12%.conclave.vault.v1.ListIssuersRequest\x1a#.conclave.vault.v1.ListIssuersReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/issuers\x12z\n" +
-	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x86\x01\n" +
+	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x85\x01\n" +
+	"\vCheckIssuer\x12%.conclave.vault.v1.CheckIssuerRequest\x1a#.conclave.vault.v1.CheckIssuerReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/issuers/{name=**}:check\x12\x86\x01\n" +
 	"\vSetTemplate\x12%.conclave.vault.v1.SetTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"0\x82\xd3\xe4\x93\x02*:\x01*\"%/api/v1/issuers/{name=**}:setTemplate\x12\x8f\x01\n" +
 	"\x0eDeleteTemplate\x12(.conclave.vault.v1.DeleteTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"3\x82\xd3\xe4\x93\x02-:\x01*\"(/api/v1/issuers/{name=**}:deleteTemplate\x12\x9c\x01\n" +
 	"\x12RequestCertificate\x12,.conclave.vault.v1.RequestCertificateRequest\x1a*.conclave.vault.v1.RequestCertificateReply\",\x82\xd3\xe4\x93\x02&:\x01*\"!/api/v1/issuers/{name=**}:request\x12\x8f\x01\n" +
@@ -24162,7 +24331,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 288)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 290)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -24385,152 +24554,154 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*IssuerReply)(nil),                 // 218: conclave.vault.v1.IssuerReply
 	(*ListIssuersRequest)(nil),          // 219: conclave.vault.v1.ListIssuersRequest
 	(*ListIssuersReply)(nil),            // 220: conclave.vault.v1.ListIssuersReply
-	(*SetIssuerRequest)(nil),            // 221: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 222: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 223: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 224: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 225: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 226: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 227: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 228: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 229: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 230: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 231: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 232: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 233: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 234: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 235: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 236: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 237: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 238: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 239: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 240: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 241: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 242: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 243: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 244: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 245: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 246: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 247: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 248: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 249: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 250: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 251: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 252: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 253: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 254: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 255: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 256: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 257: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 258: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 259: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 260: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 261: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 262: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 263: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 264: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 265: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 266: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 267: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 268: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 269: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 270: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 271: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 272: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 273: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 274: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 275: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),           // 276: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 277: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 278: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 279: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                    // 280: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 281: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 282: conclave.vault.v1.Master
-	nil,                                 // 283: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 284: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 285: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 286: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 287: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 288: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 289: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 290: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 291: google.protobuf.Duration
+	(*CheckIssuerRequest)(nil),          // 221: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 222: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 223: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 224: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 225: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 226: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 227: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 228: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 229: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 230: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 231: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 232: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 233: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 234: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 235: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 236: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 237: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 238: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 239: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 240: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 241: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 242: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 243: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 244: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 245: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 246: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 247: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 248: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 249: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 250: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 251: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 252: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 253: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 254: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 255: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 256: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 257: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 258: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 259: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 260: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 261: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 262: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 263: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 264: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 265: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 266: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 267: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 268: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 269: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 270: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 271: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 272: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 273: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 274: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 275: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 276: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 277: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),           // 278: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 279: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 280: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 281: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                    // 282: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 283: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 284: conclave.vault.v1.Master
+	nil,                                 // 285: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 286: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 287: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 288: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 289: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 290: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 291: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 292: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 293: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	290, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	290, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	292, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	292, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	22,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	291, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	290, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	293, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	292, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	291, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	293, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	29,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	290, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	291, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	291, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	292, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	293, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	293, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	14,  // 12: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	14,  // 13: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	14,  // 14: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 15: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	22,  // 16: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	22,  // 17: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	290, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	290, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	291, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	292, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	292, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	293, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 21: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	290, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	291, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	292, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	293, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	41,  // 24: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	29,  // 25: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	283, // 26: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	285, // 26: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	29,  // 27: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	28,  // 28: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 29: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	290, // 30: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	292, // 30: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	30,  // 31: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	52,  // 32: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	22,  // 33: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	32,  // 34: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	290, // 35: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	291, // 36: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	290, // 37: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	290, // 38: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	290, // 39: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	290, // 40: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	290, // 41: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	290, // 42: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	290, // 43: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	290, // 44: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	290, // 45: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	290, // 46: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	292, // 35: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	293, // 36: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	292, // 37: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	292, // 38: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	292, // 39: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	292, // 40: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	292, // 41: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	292, // 42: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	292, // 43: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	292, // 44: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	292, // 45: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	292, // 46: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	37,  // 47: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	290, // 48: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	290, // 49: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	290, // 50: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	290, // 51: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	291, // 52: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	292, // 48: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	292, // 49: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	292, // 50: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	292, // 51: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	293, // 52: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	31,  // 53: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	33,  // 54: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	290, // 55: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	290, // 56: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	292, // 55: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	292, // 56: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	31,  // 57: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	290, // 58: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	290, // 59: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	292, // 58: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	292, // 59: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	38,  // 60: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	290, // 61: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	291, // 62: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	291, // 63: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	291, // 64: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	292, // 61: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	293, // 62: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	293, // 63: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	293, // 64: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	40,  // 65: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	291, // 66: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	293, // 66: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	41,  // 67: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	291, // 68: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	290, // 69: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	291, // 70: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	291, // 71: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	291, // 72: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	293, // 68: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	292, // 69: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	293, // 70: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	293, // 71: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	293, // 72: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	39,  // 73: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	39,  // 74: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	39,  // 75: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -24539,7 +24710,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	51,  // 78: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	51,  // 79: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	53,  // 80: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	290, // 81: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	292, // 81: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	58,  // 82: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	59,  // 83: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	61,  // 84: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -24565,120 +24736,120 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	81,  // 104: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	83,  // 105: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	85,  // 106: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	284, // 107: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	285, // 108: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	286, // 107: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	287, // 108: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	68,  // 109: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	286, // 110: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	288, // 110: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	68,  // 111: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	287, // 112: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	289, // 112: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	68,  // 113: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	288, // 114: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	290, // 114: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	68,  // 115: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	89,  // 116: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	290, // 117: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	290, // 118: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	246, // 119: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	250, // 120: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	292, // 117: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	292, // 118: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	248, // 119: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	252, // 120: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	53,  // 121: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	88,  // 122: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	290, // 123: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	292, // 123: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	90,  // 124: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	291, // 125: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	290, // 126: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	290, // 127: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	291, // 128: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	290, // 129: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	290, // 130: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	293, // 125: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	292, // 126: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	292, // 127: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	293, // 128: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	292, // 129: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	292, // 130: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	97,  // 131: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	290, // 132: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	292, // 132: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	99,  // 133: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	98,  // 134: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	291, // 135: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	290, // 136: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	291, // 137: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	293, // 135: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	292, // 136: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	293, // 137: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	117, // 138: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	290, // 139: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	292, // 139: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	117, // 140: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	291, // 141: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	291, // 142: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	293, // 141: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	293, // 142: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	116, // 143: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	116, // 144: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	290, // 145: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	290, // 146: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	290, // 147: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	291, // 148: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	290, // 149: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	290, // 150: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	290, // 151: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	291, // 152: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	292, // 145: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	292, // 146: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	292, // 147: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	293, // 148: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	292, // 149: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	292, // 150: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	292, // 151: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	293, // 152: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	119, // 153: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	173, // 154: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	290, // 155: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	292, // 155: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	118, // 156: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	118, // 157: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 158: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 159: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	291, // 160: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	290, // 161: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	290, // 162: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	290, // 163: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	293, // 160: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	292, // 161: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	292, // 162: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	292, // 163: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	130, // 164: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	130, // 165: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	290, // 166: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	292, // 166: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	130, // 167: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	134, // 168: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	291, // 169: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	293, // 169: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	141, // 170: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	290, // 171: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	289, // 172: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	292, // 171: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	291, // 172: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	146, // 173: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	290, // 174: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	292, // 174: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	131, // 175: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	47,  // 176: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	21,  // 177: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	155, // 178: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	41,  // 179: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	201, // 180: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	290, // 181: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	292, // 181: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	151, // 182: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	155, // 183: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	201, // 184: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	146, // 185: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	154, // 186: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	290, // 187: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	292, // 187: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	41,  // 188: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	159, // 189: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	164, // 190: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	164, // 191: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	290, // 192: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	292, // 192: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	165, // 193: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	166, // 194: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	290, // 195: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	290, // 196: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	292, // 195: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	292, // 196: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	172, // 197: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	290, // 198: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	292, // 198: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 199: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	290, // 200: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	292, // 200: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	116, // 201: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	180, // 202: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	290, // 203: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	290, // 204: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	292, // 203: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	292, // 204: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	116, // 205: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	290, // 206: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	292, // 206: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	195, // 207: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	192, // 208: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	290, // 209: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	290, // 210: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	292, // 209: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	292, // 210: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	195, // 211: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	192, // 212: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	290, // 213: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	292, // 213: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	198, // 214: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	290, // 215: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	290, // 216: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	292, // 215: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	292, // 216: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	202, // 217: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	201, // 218: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	290, // 219: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	290, // 220: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	292, // 219: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	292, // 220: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	205, // 221: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	192, // 222: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	192, // 223: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -24688,339 +24859,342 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	212, // 227: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	214, // 228: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	215, // 229: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	290, // 230: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	290, // 231: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	292, // 230: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	292, // 231: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 232: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	291, // 233: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	291, // 234: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	290, // 235: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	290, // 236: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	290, // 237: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	293, // 233: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	293, // 234: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	292, // 235: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	292, // 236: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	292, // 237: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
 	213, // 238: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
 	213, // 239: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	215, // 240: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 241: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 242: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	291, // 243: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	291, // 244: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	291, // 245: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	291, // 246: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	290, // 247: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	216, // 248: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	291, // 249: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	216, // 250: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	238, // 251: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	239, // 252: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	240, // 253: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	291, // 254: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	238, // 255: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	291, // 256: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	246, // 257: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	290, // 258: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	290, // 259: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	238, // 260: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	291, // 261: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	256, // 262: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	259, // 263: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	270, // 264: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	241, // 265: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	291, // 266: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	117, // 267: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	240, // 268: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	270, // 269: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	270, // 270: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	290, // 271: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	290, // 272: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	290, // 273: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	241, // 274: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	271, // 275: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	272, // 276: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	273, // 277: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	275, // 278: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	265, // 279: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	290, // 280: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	274, // 281: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	290, // 282: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	241, // 283: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	282, // 284: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	239, // 285: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	280, // 286: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	281, // 287: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	239, // 288: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	246, // 289: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	250, // 290: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	290, // 291: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 292: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 293: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	25,  // 294: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 295: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 296: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 297: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	23,  // 298: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	23,  // 299: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	54,  // 300: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	34,  // 301: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	35,  // 302: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	20,  // 303: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	21,  // 304: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 305: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 306: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 307: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	15,  // 308: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	17,  // 309: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	19,  // 310: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	42,  // 311: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	43,  // 312: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	45,  // 313: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	47,  // 314: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	48,  // 315: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	49,  // 316: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	61,  // 317: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	63,  // 318: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	65,  // 319: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	67,  // 320: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	69,  // 321: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	71,  // 322: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	75,  // 323: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	73,  // 324: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	80,  // 325: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	77,  // 326: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	78,  // 327: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	82,  // 328: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	84,  // 329: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	56,  // 330: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	56,  // 331: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	86,  // 332: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	95,  // 333: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	100, // 334: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	102, // 335: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	107, // 336: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	108, // 337: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	110, // 338: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	111, // 339: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	112, // 340: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	114, // 341: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	120, // 342: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	121, // 343: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	122, // 344: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	123, // 345: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	104, // 346: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	105, // 347: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	129, // 348: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	125, // 349: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	91,  // 350: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	127, // 351: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	93,  // 352: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	131, // 353: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	132, // 354: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	132, // 355: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	136, // 356: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	137, // 357: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	138, // 358: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	139, // 359: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	142, // 360: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	144, // 361: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	147, // 362: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	149, // 363: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	152, // 364: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	156, // 365: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	157, // 366: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	160, // 367: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	162, // 368: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	167, // 369: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	168, // 370: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	169, // 371: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	169, // 372: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	170, // 373: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	174, // 374: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	182, // 375: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	176, // 376: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	183, // 377: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	178, // 378: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	185, // 379: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	181, // 380: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	187, // 381: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	189, // 382: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	217, // 383: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	219, // 384: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	221, // 385: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	222, // 386: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	223, // 387: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	224, // 388: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	226, // 389: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	227, // 390: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	228, // 391: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	229, // 392: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	232, // 393: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	233, // 394: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	235, // 395: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	236, // 396: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	193, // 397: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	196, // 398: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	203, // 399: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	206, // 400: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	208, // 401: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	210, // 402: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	190, // 403: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	199, // 404: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	251, // 405: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	252, // 406: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	253, // 407: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	254, // 408: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	255, // 409: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	257, // 410: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	260, // 411: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	261, // 412: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	262, // 413: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	263, // 414: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	264, // 415: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	242, // 416: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	243, // 417: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	244, // 418: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	249, // 419: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	266, // 420: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	267, // 421: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	247, // 422: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	276, // 423: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	278, // 424: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	27,  // 425: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 426: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	26,  // 427: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 428: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	194, // 429: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	27,  // 430: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 431: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	24,  // 432: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	55,  // 433: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	27,  // 434: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	36,  // 435: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	27,  // 436: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 437: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 438: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	27,  // 439: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 440: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	16,  // 441: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	18,  // 442: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	36,  // 443: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	44,  // 444: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	44,  // 445: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	46,  // 446: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	44,  // 447: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	36,  // 448: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	50,  // 449: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	62,  // 450: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	64,  // 451: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	66,  // 452: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	64,  // 453: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	70,  // 454: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	72,  // 455: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	76,  // 456: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	74,  // 457: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	81,  // 458: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	79,  // 459: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	79,  // 460: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	83,  // 461: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	85,  // 462: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	57,  // 463: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	57,  // 464: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	87,  // 465: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	96,  // 466: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	101, // 467: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	103, // 468: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	36,  // 469: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	109, // 470: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	113, // 471: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	113, // 472: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	113, // 473: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	115, // 474: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	36,  // 475: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	36,  // 476: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	36,  // 477: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	124, // 478: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	106, // 479: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	106, // 480: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	36,  // 481: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	126, // 482: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	92,  // 483: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	128, // 484: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	94,  // 485: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	133, // 486: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	133, // 487: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	135, // 488: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	36,  // 489: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	36,  // 490: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	36,  // 491: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	140, // 492: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	143, // 493: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	145, // 494: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	148, // 495: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	150, // 496: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	153, // 497: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	36,  // 498: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	158, // 499: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	161, // 500: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	163, // 501: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	163, // 502: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	163, // 503: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	36,  // 504: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	36,  // 505: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	171, // 506: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	175, // 507: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	184, // 508: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	177, // 509: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	184, // 510: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	179, // 511: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	186, // 512: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	36,  // 513: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	188, // 514: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	36,  // 515: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	218, // 516: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	220, // 517: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	218, // 518: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	218, // 519: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	218, // 520: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	225, // 521: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	231, // 522: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	231, // 523: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	231, // 524: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	230, // 525: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	231, // 526: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	234, // 527: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	231, // 528: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	237, // 529: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	194, // 530: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	197, // 531: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	204, // 532: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	207, // 533: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	209, // 534: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	211, // 535: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	191, // 536: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	200, // 537: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	269, // 538: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 539: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 540: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 541: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 542: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	258, // 543: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	269, // 544: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 545: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 546: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 547: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 548: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 549: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	269, // 550: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	245, // 551: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	277, // 552: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	269, // 553: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	268, // 554: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	248, // 555: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	277, // 556: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	279, // 557: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	425, // [425:558] is the sub-list for method output_type
-	292, // [292:425] is the sub-list for method input_type
-	292, // [292:292] is the sub-list for extension type_name
-	292, // [292:292] is the sub-list for extension extendee
-	0,   // [0:292] is the sub-list for field type_name
+	228, // 240: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	215, // 241: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 242: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 243: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	293, // 244: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	293, // 245: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	293, // 246: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	293, // 247: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	292, // 248: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	216, // 249: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	293, // 250: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	216, // 251: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	240, // 252: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	241, // 253: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	242, // 254: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	293, // 255: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	240, // 256: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	293, // 257: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	248, // 258: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	292, // 259: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	292, // 260: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	240, // 261: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	293, // 262: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	258, // 263: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	261, // 264: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	272, // 265: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	243, // 266: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	293, // 267: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	117, // 268: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	242, // 269: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	272, // 270: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	272, // 271: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	292, // 272: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	292, // 273: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	292, // 274: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	243, // 275: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	273, // 276: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	274, // 277: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	275, // 278: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	277, // 279: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	267, // 280: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	292, // 281: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	276, // 282: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	292, // 283: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	243, // 284: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	284, // 285: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	241, // 286: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	282, // 287: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	283, // 288: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	241, // 289: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	248, // 290: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	252, // 291: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	292, // 292: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 293: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 294: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	25,  // 295: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 296: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 297: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 298: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	23,  // 299: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	23,  // 300: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	54,  // 301: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	34,  // 302: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	35,  // 303: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	20,  // 304: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	21,  // 305: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 306: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 307: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 308: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	15,  // 309: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	17,  // 310: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	19,  // 311: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	42,  // 312: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	43,  // 313: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	45,  // 314: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	47,  // 315: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	48,  // 316: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	49,  // 317: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	61,  // 318: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	63,  // 319: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	65,  // 320: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	67,  // 321: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	69,  // 322: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	71,  // 323: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	75,  // 324: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	73,  // 325: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	80,  // 326: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	77,  // 327: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	78,  // 328: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	82,  // 329: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	84,  // 330: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	56,  // 331: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	56,  // 332: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	86,  // 333: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	95,  // 334: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	100, // 335: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	102, // 336: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	107, // 337: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	108, // 338: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	110, // 339: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	111, // 340: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	112, // 341: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	114, // 342: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	120, // 343: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	121, // 344: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	122, // 345: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	123, // 346: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	104, // 347: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	105, // 348: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	129, // 349: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	125, // 350: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	91,  // 351: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	127, // 352: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	93,  // 353: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	131, // 354: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	132, // 355: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	132, // 356: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	136, // 357: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	137, // 358: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	138, // 359: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	139, // 360: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	142, // 361: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	144, // 362: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	147, // 363: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	149, // 364: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	152, // 365: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	156, // 366: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	157, // 367: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	160, // 368: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	162, // 369: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	167, // 370: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	168, // 371: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	169, // 372: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	169, // 373: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	170, // 374: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	174, // 375: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	182, // 376: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	176, // 377: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	183, // 378: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	178, // 379: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	185, // 380: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	181, // 381: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	187, // 382: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	189, // 383: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	217, // 384: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	219, // 385: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	223, // 386: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	221, // 387: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	224, // 388: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	225, // 389: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	226, // 390: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	228, // 391: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	229, // 392: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	230, // 393: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	231, // 394: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	234, // 395: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	235, // 396: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	237, // 397: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	238, // 398: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	193, // 399: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	196, // 400: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	203, // 401: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	206, // 402: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	208, // 403: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	210, // 404: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	190, // 405: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	199, // 406: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	253, // 407: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	254, // 408: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	255, // 409: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	256, // 410: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	257, // 411: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	259, // 412: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	262, // 413: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	263, // 414: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	264, // 415: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	265, // 416: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	266, // 417: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	244, // 418: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	245, // 419: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	246, // 420: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	251, // 421: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	268, // 422: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	269, // 423: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	249, // 424: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	278, // 425: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	280, // 426: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	27,  // 427: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	27,  // 428: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	26,  // 429: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 430: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	194, // 431: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	27,  // 432: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	27,  // 433: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	24,  // 434: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	55,  // 435: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	27,  // 436: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	36,  // 437: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	27,  // 438: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	27,  // 439: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 440: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	27,  // 441: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 442: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	16,  // 443: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	18,  // 444: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	36,  // 445: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	44,  // 446: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	44,  // 447: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	46,  // 448: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	44,  // 449: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	36,  // 450: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	50,  // 451: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	62,  // 452: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	64,  // 453: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	66,  // 454: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	64,  // 455: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	70,  // 456: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	72,  // 457: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	76,  // 458: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	74,  // 459: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	81,  // 460: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	79,  // 461: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	79,  // 462: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	83,  // 463: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	85,  // 464: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	57,  // 465: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	57,  // 466: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	87,  // 467: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	96,  // 468: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	101, // 469: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	103, // 470: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	36,  // 471: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	109, // 472: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	113, // 473: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	113, // 474: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	113, // 475: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	115, // 476: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	36,  // 477: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	36,  // 478: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	36,  // 479: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	124, // 480: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	106, // 481: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	106, // 482: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	36,  // 483: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	126, // 484: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	92,  // 485: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	128, // 486: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	94,  // 487: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	133, // 488: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	133, // 489: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	135, // 490: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	36,  // 491: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	36,  // 492: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	36,  // 493: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	140, // 494: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	143, // 495: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	145, // 496: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	148, // 497: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	150, // 498: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	153, // 499: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	36,  // 500: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	158, // 501: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	161, // 502: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	163, // 503: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	163, // 504: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	163, // 505: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	36,  // 506: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	36,  // 507: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	171, // 508: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	175, // 509: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	184, // 510: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	177, // 511: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	184, // 512: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	179, // 513: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	186, // 514: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	36,  // 515: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	188, // 516: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	36,  // 517: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	218, // 518: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	220, // 519: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	218, // 520: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	222, // 521: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	218, // 522: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	218, // 523: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	227, // 524: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	233, // 525: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	233, // 526: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	233, // 527: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	232, // 528: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	233, // 529: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	236, // 530: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	233, // 531: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	239, // 532: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	194, // 533: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	197, // 534: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	204, // 535: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	207, // 536: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	209, // 537: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	211, // 538: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	191, // 539: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	200, // 540: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	271, // 541: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 542: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 543: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 544: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 545: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	260, // 546: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	271, // 547: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 548: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 549: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 550: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 551: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 552: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 553: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	247, // 554: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	279, // 555: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	271, // 556: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	270, // 557: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	250, // 558: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	279, // 559: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	281, // 560: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	427, // [427:561] is the sub-list for method output_type
+	293, // [293:427] is the sub-list for method input_type
+	293, // [293:293] is the sub-list for extension type_name
+	293, // [293:293] is the sub-list for extension extendee
+	0,   // [0:293] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -25066,14 +25240,14 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[212].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[219].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[221].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   288,
+			NumMessages:   290,
 			NumExtensions: 0,
 			NumServices:   10,
 		},
