@@ -12,7 +12,7 @@ type providerSecrets struct{ factors *Factors }
 // Seal implements oidc.Secrets.
 func (p providerSecrets) Seal(ctx context.Context, purpose string, secret []byte) ([]byte, error) {
 	f := p.factors
-	if err := f.makeKey(ctx); err != nil {
+	if err := f.keys.makeOwn(ctx, fsm.FactorKey); err != nil {
 		return nil, err
 	}
 	sealed, err := f.crypto.encrypt(inside(ctx), f.request(fsm.OpSealFactor), Plaintext{Bytes: secret, Context: Context{"provider": purpose}})
