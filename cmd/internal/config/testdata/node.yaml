@@ -82,6 +82,9 @@ network: lan
 # How many cores' worth of work all clients together get. Default (0): three quarters of the machine's.
 capacity: 0
 
+# The memory for clients' large requests, unread replies and streams, in MiB. Default (0): 256.
+client_memory_mib: 0
+
 # OpenTelemetry traces. Default: none.
 traces:
   # The whole URL at which a collector takes OTLP over HTTP.
