@@ -269,6 +269,7 @@ type Key struct {
 	NoRotation bool `cbor:"23,keyasint,omitempty" level:"2"`
 
 	Wallet Family `cbor:"70,keyasint,omitempty" level:"2"` // empty: it is not a wallet
+	Tang   *Tang  `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
 }
 
 // Label is a name and value that users attach to a key.

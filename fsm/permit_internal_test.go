@@ -24,6 +24,12 @@ func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	if !k.Wallet.permits(op).Allowed {
 		k.Wallet = Ethereum
 	}
+	if op.ServesTang() {
+		k.Tang = &Tang{}
+	}
+	if op == OpTangAdvertise {
+		k.Algorithm = tangSignerAlgorithm
+	}
 	return PermitFor(op, c, &k, v, reason)
 }
 

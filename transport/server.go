@@ -7,11 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conclave-vault/conclave/transport/api"
+	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/console"
 	"github.com/conclave-vault/conclave/transport/ethereum"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/rest"
+	"github.com/conclave-vault/conclave/transport/tang"
 	"github.com/conclave-vault/conclave/transport/transit"
 )
 
@@ -39,8 +41,12 @@ func New(cfg pipeline.Config, health *Health) *Server {
 		pipeline.Route{Prefix: ethereum.Prefix, Handler: ethereum.New(p.Client()), Refuse: ethereum.Refuse},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},
 		pipeline.Route{Prefix: console.Prefix, Handler: web, Refuse: web.Refuse, Authorization: web.Authorization, Linkable: true},
+		aws.XKS(p, s.fleet), aws.KMS(p), tang.Route(p),
 		pipeline.Route{Prefix: "/", Handler: s.pages(), Refuse: rest.Refuse, Probe: isHealthCheck},
 	))
+	if cfg.TangListener != nil {
+		p.Accept(p.PlainHTTP(cfg.TangListener, tang.New(p)))
+	}
 	return s
 }
 
