@@ -171,7 +171,8 @@ func newStage(t *testing.T) *stage {
 	made(root, err)
 	made(admin.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: "f/x509", Chain: root.GetCertificate()}))
 	made(admin.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{{Who: "bob", Actions: []string{"issue", "key.create", "key.rotate"}, Path: "f"}}}))
-	made(admin.CreateWallet(ctx, &vaultpb.CreateWalletRequest{Name: "f/hot", Chain: "ethereum", Rules: walletRules(perPeriod("ETH", "any", "5"))}))
+	rules := walletRules(perPeriod("ETH", "any", "5"))
+	made(admin.CreateWallet(ctx, &vaultpb.CreateWalletRequest{Name: "f/hot", Chain: "ethereum", Rules: rules}))
 	s.in.texts["transaction"] = []string{sending(0, tokenAddress, 0, tokenCall("a9059cbb", tokenAddress, 1)).GetTransaction()}
 	made(admin.GetRosters(ctx, &vaultpb.GetRostersRequest{}))
 	made(admin.Encrypt(ctx, &vaultpb.EncryptRequest{Name: "f/aes", Plaintext: []byte("x")}))
