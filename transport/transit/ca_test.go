@@ -90,6 +90,9 @@ func TestSignIntermediate(t *testing.T) {
 			w.must(nil, err)
 			path = append(path, c)
 		}
+		if chain, _ := got["ca_chain"].([]any); len(chain) != 2 || chain[0] != got["certificate"] || chain[1] != got["issuing_ca"] {
+			t.Errorf("%s: ca_chain is not the new certificate and its issuer: %v", body, chain)
+		}
 		c := path[0]
 		w.must(nil, c.CheckSignatureFrom(path[1]))
 		if is := fmt.Sprint(c.Subject, c.URIs, c.PermittedDNSDomains, c.NotAfter.Sub(c.NotBefore)); is != want || !c.IsCA || !c.MaxPathLenZero {

@@ -59,6 +59,7 @@ func (r authority) signIntermediate(ctx context.Context) (any, error) {
 	if reply.GetWarning() != "" {
 		r.warn("%s", reply.GetWarning())
 	}
+	form.wholeChain = true
 	return form.certify(reply, nil)
 }
 

@@ -37,10 +37,11 @@ type order struct {
 type form struct {
 	format      string
 	withoutRoot bool
+	wholeChain  bool // ca_chain begins with the new certificate, as in Vault's answer for a CA
 }
 
 func (r authority) form() form {
-	f := form{cmp.Or(r.text("format"), "pem"), r.flag("remove_roots_from_chain")}
+	f := form{format: cmp.Or(r.text("format"), "pem"), withoutRoot: r.flag("remove_roots_from_chain")}
 	if !slices.Contains([]string{"pem", "der", "pem_bundle"}, f.format) {
 		r.refuse("format must be pem, der or pem_bundle")
 	}
@@ -309,11 +310,14 @@ func (f form) certify(reply *vaultpb.IssuedReply, private *pem.Block) (object, e
 		return nil, fmt.Errorf("certificate %s came without its chain", issued.GetSerial())
 	}
 	belowRoot, chain := path[:len(path)-1], []string{}
+	if f.wholeChain {
+		chain = append(chain, f.encode(path[0]))
+	}
 	for _, block := range path[1:] {
 		chain = append(chain, f.encode(block))
 	}
 	answer := object{
-		"certificate": f.encode(path[0]), "issuing_ca": chain[0], "ca_chain": chain,
+		"certificate": f.encode(path[0]), "issuing_ca": f.encode(path[1]), "ca_chain": chain,
 		"serial_number": colons(issued.GetSerial()), "expiration": issued.GetNotAfter().GetSeconds(),
 	}
 	if f.withoutRoot {

@@ -196,7 +196,7 @@ func (r mounts) write(ctx context.Context) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := r.tune(m, r.params); err != nil {
+		if err := r.tune(ctx, m, r.params); err != nil {
 			return nil, err
 		}
 		return nil, r.setMount(ctx, m)
@@ -221,7 +221,7 @@ func (r mounts) write(ctx context.Context) (any, error) {
 	if disabled {
 		m.Description, m.DefaultLease, m.MaxLease = "", nil, nil
 	}
-	if err := r.tune(m, r.object("config")); err != nil {
+	if err := r.tune(ctx, m, r.object("config")); err != nil {
 		return nil, err
 	}
 	if err = r.setMount(ctx, m); !disabled && is(err, kind.Denied, kind.Unsupported) {
@@ -232,7 +232,7 @@ func (r mounts) write(ctx context.Context) (any, error) {
 }
 
 // tune reads the settings that a record keeps, and warns about all others. Enabling has some of them in config.
-func (r mounts) tune(m *vaultpb.Mount, config *params) error {
+func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) error {
 	if r.has("description") {
 		m.Description = r.text("description")
 	}
@@ -241,6 +241,9 @@ func (r mounts) tune(m *vaultpb.Mount, config *params) error {
 			*into = nil
 		} else if text != "" {
 			*into = durationpb.New(config.period(name))
+			if (*into).AsDuration() > 0 && r.engineAt(ctx, m.GetFolder()) != engines[""] { // in Vault, it sets or limits their lifetime
+				r.warn("%s does not affect certificates: set their lifetime with conclave ca template set --life and --max-life", name)
+			}
 		}
 	}
 	ignored := map[string]bool{}

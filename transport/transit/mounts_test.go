@@ -58,3 +58,28 @@ func TestADerivedKeyIsNeverUsedDirectly(t *testing.T) {
 	again.Version = 1
 	w.must(w.admin.Decrypt(t.Context(), again))
 }
+
+func TestAKVWriteNeverCreatesAKey(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	for _, body := range []string{
+		`{"name": "bob"}`, `{"name": "bob", "type": "hmac"}`, `{"name": {"first": "bob"}}`,
+		`{"enabled": false}`, `{"retries": 0}`, `{"password": ""}`, `{"hosts": []}`,
+	} {
+		w.expect(400, "no KV engine", "owner", "PUT", "secret/keys/db", body)
+	}
+	w.expect(404, "", "owner", "GET", "secret/keys/db", "")
+	w.expect(200, `"name":"repeated"`, "owner", "PUT", "secret/keys/repeated", `{"name": "repeated"}`)
+	w.expect(200, `"name":"defaults"`, "owner", "PUT", "secret/keys/defaults", `{"type": "ed25519", "managed_key_id": ""}`)
+	w.expect(200, `"name":"declared"`, "owner", "PUT", "transit/keys/declared", `{"managed_key_id": ""}`)
+}
+
+func TestLeaseTimesOfACAsMountCauseAWarning(t *testing.T) {
+	t.Parallel()
+	w := start(t).authorities()
+	const warning = "does not affect certificates"
+	w.expect(200, warning, "owner", "PUT", "sys/mounts/pki/servers", `{"type": "pki", "config": {"default_lease_ttl": "1h"}}`)
+	w.expect(200, warning, "owner", "PUT", "sys/mounts/pki/servers/tune", `{"max_lease_ttl": "2h"}`)
+	w.expect(204, "", "owner", "PUT", "sys/mounts/pki/servers/tune", `{"max_lease_ttl": "0", "default_lease_ttl": "system"}`)
+	w.expect(204, "", "owner", "PUT", "sys/mounts/shop", `{"type": "transit", "config": {"max_lease_ttl": "2h"}}`)
+}

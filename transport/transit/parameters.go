@@ -66,18 +66,26 @@ func (r *request) checkEngine(pattern string) error {
 	if !checked {
 		return nil
 	}
-	var unknown []string
+	var unknown, empty []string
 	_, kv2 := r.values["data"].(map[string]any)
 	known, takes := false, strings.Fields(names)
-	for name := range r.values {
-		if slices.Contains(takes, name) {
+	for name, value := range r.values {
+		switch {
+		case slices.Contains(takes, name):
 			known = true
-		} else if name != "name" && !r.unset(name) || name == "data" && kv2 { // some clients repeat the key's name in the body
+		case name == "name" && value == r.name: // some clients repeat the key's name in the body
+		case r.unset(name) && (name != "data" || !kv2):
+			empty = append(empty, name)
+		default:
 			unknown = append(unknown, name)
 		}
 	}
 	declared := r.mount != nil || strings.HasSuffix("/"+r.mountPath, "/transit")
-	if kv2 || len(unknown) > 0 && (!known || pattern == "keys/*" && !declared) {
+	doubtful := pattern == "keys/*" && !declared
+	if doubtful && !known && r.values["name"] != r.name { // false, 0 and "" are also values that a KV write stores
+		unknown = append(unknown, empty...)
+	}
+	if kv2 || len(unknown) > 0 && (!known || doubtful) {
 		return invalid("this path belongs to the transit engine, which has no parameter %.60q here, so nothing was done. "+
 			"Conclave has no KV engine and stores no values: see conclave help vault-api", slices.Min(unknown))
 	}
