@@ -36,6 +36,33 @@ func (c claims) at(path string) any {
 	return nil
 }
 
+// respell returns the path of a nested claim that was written with dots, as Keycloak does, or with a leading slash, as Vault does.
+// It is empty if the token has no such claim.
+func (c claims) respell(path string) string {
+	path = strings.TrimPrefix(path, "/")
+	if c[path] != nil {
+		return path
+	}
+	for i, char := range path {
+		if inner, ok := c[path[:i]].(map[string]any); ok && (char == '.' || char == '/') {
+			if rest := claims(inner).respell(path[i+1:]); rest != "" {
+				return path[:i] + "/" + rest
+			}
+		}
+	}
+	return ""
+}
+
+// misspelt explains the first of the paths that the token has only in another notation. It is empty if there is none.
+func (c claims) misspelt(paths ...string) string {
+	for _, path := range paths {
+		if meant := c.respell(path); c.at(path) == nil && c.at(meant) != nil && meant != "" {
+			return fmt.Sprintf("the token has no claim %s; an administrator must write it as %s in conclave provider add", path, meant)
+		}
+	}
+	return ""
+}
+
 // list returns the texts, truths and numbers of a claim that is one of those or a list, and counts its other values.
 func (c claims) list(path string) (all []string, others int) {
 	value := c.at(path)
@@ -78,9 +105,15 @@ func (c claims) seconds(claim string) float64 {
 // session reads who logs in. The groups are left to addGroups.
 func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 	for _, want := range p.Require {
+		if why := c.misspelt(want.Name); why != "" {
+			return open, errors.New(why)
+		}
 		if !c.has(want.Name, want.Value) {
 			return open, fmt.Errorf("its claim %s does not have the value that the cluster requires", want.Name)
 		}
+	}
+	if why := c.misspelt(p.SubjectClaim, p.IdentityClaim); why != "" {
+		return open, errors.New(why)
 	}
 	open.Subject, open.Name = c.name(p.SubjectClaim), c.name(p.IdentityClaim)
 	switch {

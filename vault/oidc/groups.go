@@ -27,6 +27,9 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 	if r := s.Requires(2, "a login without it"); missing && r.Code != fsm.CodeOK { // level 1 cannot end the session when a deny is added
 		return nil, fmt.Errorf("it lacks the claim %s; %s", claim, r.Message)
 	}
+	if why := c.misspelt(claim); why != "" {
+		warnings = append(warnings, "your session has no groups, because "+why)
+	}
 	if unreadable > 0 {
 		const format = "your session omits %d of the values of the claim %s, because they are not names"
 		warnings = append(warnings, fmt.Sprintf(format, unreadable, claim))

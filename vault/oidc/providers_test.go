@@ -108,6 +108,28 @@ func TestGroupsAreKeptOrReported(t *testing.T) {
 	}
 }
 
+func TestANestedClaimInAnotherNotationIsExplained(t *testing.T) {
+	s := newSite(t, 2)
+	token := said{"realm_access": said{"roles": []any{"web"}}, "kubernetes.io": said{"pod": said{"name": "front"}}}
+	for written, meant := range map[string]string{
+		"realm_access.roles": "realm_access/roles", "/realm_access/roles": "realm_access/roles",
+		"kubernetes.io.pod.name": "kubernetes.io/pod/name", "kubernetes.io/pod.name": "kubernetes.io/pod/name",
+	} {
+		s.expect(s.trust(fsm.Provider{GroupsClaim: written}, oidc.Credentials{}), "")
+		if got := s.answers(token, ""); len(got.Session().Groups) != 0 || !strings.Contains(strings.Join(got.Warnings, "\n"), meant) {
+			t.Errorf("%s: groups %q, warnings %q", written, got.Session().Groups, got.Warnings)
+		}
+		if got := s.answers(said{"realm_access": said{}}, ""); len(got.Warnings) != 0 {
+			t.Errorf("%s: a person without groups is warned: %q", written, got.Warnings)
+		}
+		s.expect(s.trust(fsm.Provider{Require: []fsm.Label{{Name: written, Value: "web"}}}, oidc.Credentials{}), "")
+		s.answers(token, meant)
+	}
+	s = newSite(t, 2)
+	s.expect(s.trust(fsm.Provider{IdentityClaim: "kubernetes.io.pod.name"}, oidc.Credentials{}), "")
+	s.answers(token, "kubernetes.io/pod/name")
+}
+
 func TestAMissingGroupsClaim(t *testing.T) {
 	s := newSite(t, 2)
 	s.expect(s.trust(fsm.Provider{GroupsClaim: "groups"}, oidc.Credentials{}), "")
