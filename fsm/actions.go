@@ -264,6 +264,16 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"key.revoke-issued", "revoke a certificate that a key has issued", Administrators, Restricts | Rescues | Officers, "", 0, 135, RevokeIssued{}},
 	{"key.withdraw", "revoke a certificate that you requested", Everybody, Restricts | Foreseen, "", 0, 136, WithdrawIssued{}},
 	{"key.mount", "enable, tune or disable a mount of Vault's API", Administrators, Grows | Operators | Level2, "", 0, 170, SetMount{}},
+	{ActionCreateObject, "create or register a KMIP object", Administrators, NeedsMaster | Grows | Operators | Level2, "create", 0, 215,
+		CreateObject{}},
+	{ActionRekeyObject, "replace a KMIP object by a new one", Administrators, NeedsMaster | Grows | Operators | Level2, "create", 0, 216,
+		RekeyObject{}},
+	{ActionUpdateObject, "activate a KMIP object, or change its attributes",
+		Administrators, NeedsMaster | Grows | Operators | Level2, "", 0, 217, UpdateObject{}},
+	{ActionDestroyObject, "hide a KMIP object from clients, and keep its material",
+		Administrators, Restricts | Officers | Level2, "", 0, 218, DestroyObject{}},
+	{ActionRestoreObject, "bring back a KMIP object that a client has destroyed",
+		Administrators, Officers | Level2, "cancel-destroy", 0, 219, RestoreObject{}},
 	{"key.due", "run the scheduled action of a key, a token or a ceremony", Leaders, Restricts | Reported, "", 0, 35, ExecuteDue{}},
 	{"key.erased", "record that a node has erased a destroyed version", Members, Reported, "", 0, 36, RecordErasure{}},
 	{"key.hold", "record that a key, or its destruction, is held for an administrator because the cluster lost its latest entries",
@@ -286,6 +296,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{OpEncapsulate, "encapsulate a secret with the public key", KeyUsers, 0, "", protects, 0, nil},
 	{OpDecapsulate, "decapsulate a secret", KeyUsers, NeedsMaster | Counted, ApprovalUse, processes, 0, nil},
 	{OpEncryptPublic, "encrypt with the public key", KeyUsers, 0, "", protects, 0, nil},
+	{OpFetch, "fetch the secret of a KMIP object", KeyUsers, NeedsMaster | Counted | Level2, ApprovalUse, processes, 0, nil},
 	{OpCertify, "sign a node's certificate with the key of the cluster CA", Nodes, NeedsMaster | Counted, "", protects, 0, nil},
 	{OpIssue, "issue a certificate or a JWT from a template", KeyUsers, NeedsMaster | Counted | Grows | Foreseen, ApprovalUse, protects, 130,
 		Issue{}},
@@ -416,6 +427,8 @@ func (d *Deed) Scoped() bool { return d.Action.On() == "key" || d.Action.On() ==
 
 // grantedAs has the actions that are another one's form, so that no deny can be got round by choosing the form.
 var grantedAs = map[Action]Action{
+	ActionRekeyObject: ActionCreateObject,
+
 	OpEncryptPublic: OpEncrypt, "key.import-public": "key.import", "key.rotate-public": "key.rotate", "key.import-version": "key.rotate", ActionDeactivate: ActionRevoke, ActionCompromise: ActionRevoke,
 	"key.mount": "key.create",
 }

@@ -221,6 +221,10 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
 		}
+		if _, object := c.(fsm.DestroyObject); object {
+			l.restored = clusterAtLevel2(t)
+			l.restored.must(newObject("o"))
+		}
 		l.restored.index++
 		one, _ := l.restored.m.TakeAgain(l.restored.index, fsm.Entry{Command: c, Actor: "spiffe://demo/administrator/alice", Time: l.restored.clock}, l.restored.clock)
 		if !one.Applied && one.Held == "" {
@@ -233,6 +237,8 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
+	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
+
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
 	"key.set-issuer":    fsm.SetIssuer{Key: "ca", URL: new("")},
 	"key.revoke-issued": fsm.RevokeIssued{Key: "ca", Serial: "1", NotAfter: opening.Add(aDay), Cause: "superseded"},

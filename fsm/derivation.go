@@ -57,6 +57,9 @@ func (k Key) checkOwnPeriod() error {
 }
 
 func (k Key) errNoRotation() error {
+	if k.Object != nil {
+		return k.errObjectIsFixed()
+	}
 	return invalid("imported key %s does not allow rotation within the cluster (allow_rotation=false): import its next version", k.Name)
 }
 

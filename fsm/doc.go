@@ -14,10 +14,11 @@
 //
 //	the machine            machine, execution, entry, result, errors, requests, actions, rights, level, levelneeds, limits
 //	time and ids           clock, time, uuid
-//	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration
+//	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, import, export, revocation
 //	Vault's API            derivation, mount, childtoken
+//	KMIP                   object, objectcommands, objectclients
 //	dates and destruction  schedule, duecommand, ending, erasure, tombstone
 //	classes                classes, classcommands, classorder, classvalid
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch

@@ -264,6 +264,8 @@ type Key struct {
 	Issues     Issues `cbor:"18,keyasint,omitempty"` // empty: it is an ordinary key
 	FirstOwner Actor  `cbor:"19,keyasint,omitempty"` // who made it; empty: it has had no other owner
 
+	Object *Object `cbor:"85,keyasint,omitempty" level:"2"` // nil, unless the key is a KMIP object
+
 	Derivation Derivation `cbor:"22,keyasint,omitempty" level:"2"`
 	// NoRotation: the key was imported and has another holder, who would not know a version that was made here.
 	NoRotation bool `cbor:"23,keyasint,omitempty" level:"2"`

@@ -367,6 +367,9 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	}
 	k.Metadata = newMetadata(meta)
 	if c.NeverExportable && !k.NeverExportable {
+		if k.Object != nil {
+			return k, nil, k.errObjectIsFixed()
+		}
 		k.NeverExportable, told = true, append(told, "never_exportable")
 	}
 	if c.RotateEvery != nil && *c.RotateEvery != k.RotateEvery {

@@ -44,6 +44,7 @@ var stops = [...]struct {
 	{keyDestroyed, attempt.ifDestroyed},
 	{publicOnly, attempt.ifPrivateKeyAbsent},
 	{always, attempt.byPurpose},
+	{concernsObject, attempt.byObject},
 	{always, attempt.ifInvalid},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
@@ -56,12 +57,15 @@ var stops = [...]struct {
 }
 
 // condition is a set of facts about a version, its key and the cluster.
-type condition uint16
+type condition uint32
 
 const (
 	always               condition = 1 << iota
 	keyDestroyed                   // every version is destroyed
 	publicOnly                     // the private key is somebody else's
+	concernsObject                 // the key is a KMIP object, or the use is one of objects
+	isObject                       // the key is a KMIP object
+	destroyedByClient              // see DestroyObject
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
 	neverExportable                // see Key.NeverExportable
@@ -100,6 +104,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	}
 	a.note(keyDestroyed, k.Destroyed())
 	a.note(publicOnly, k.PublicOnly)
+	a.noteObject(k)
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)

@@ -58,7 +58,7 @@ func readPermitTable(t *testing.T) (columns []string, rows map[string][]string) 
 func TestPermitIsTheTable(t *testing.T) {
 	columns, rows := readPermitTable(t)
 	for d := range fsm.Deeds() {
-		if !d.Uses() {
+		if !d.Uses() || d.Action == fsm.OpFetch { // which needs an object: see TestOnlyObjectsAreFetched
 			continue
 		}
 		op := d.Action

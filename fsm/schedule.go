@@ -96,7 +96,7 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 		all = append(all, dueEntry{kind: kind, at: at, subject: string(k.Name), version: v.Version})
 	}
 	byClass := func(v *KeyVersion, kind DueKind) {
-		if c.period(kind) != 0 && !v.ActivatedAt.IsZero() {
+		if c.period(kind) != 0 && !v.ActivatedAt.IsZero() && k.Object == nil { // a database needs its object for as long as it has data
 			all = append(all, dueEntry{class: c.Name, kind: kind, at: v.ActivatedAt, subject: string(k.Name), version: v.Version})
 		}
 	}
@@ -195,7 +195,7 @@ func (s Schedule) Calendar(k *Key) Calendar {
 		if v.State == StatePreActive && v.Dates != nil {
 			c.Versions[i].Originator = v.Dates.DeactivateAt
 		}
-		if v.State < StateCompromised && class.RecipientPeriod != 0 && !v.ActivatedAt.IsZero() {
+		if v.State < StateCompromised && class.RecipientPeriod != 0 && !v.ActivatedAt.IsZero() && k.Object == nil {
 			c.Versions[i].Recipient = v.ActivatedAt.Add(class.RecipientPeriod)
 		}
 	}

@@ -42,6 +42,7 @@ type State struct {
 	schedule     sortedDues              // derived: dates of keys and tokens
 	uses         sorted[KeyID, *Use]
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound
+	objects      sorted[string, *Key]   // derived: the index of KMIP objects
 	ledger       useLedger
 
 	grants         sorted[string, *Grant]
@@ -125,6 +126,7 @@ func newState() *State {
 		issuedEnds: newSorted[string, *Issued](), issuedCounts: newSorted[string, int](),
 		requests: requests{perActor: newSorted[Actor, int](), urgentOrder: newSorted[uint64, requestKey]()},
 	}
+	s.objects = newSorted[string, *Key]()
 	for _, k := range kinds {
 		k.init(s)
 	}
@@ -139,6 +141,7 @@ func (s *State) copy() *State {
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(),
 	}
+	c.objects = s.objects.copy()
 	for _, k := range kinds {
 		k.copy(s, c)
 	}

@@ -115,6 +115,7 @@ type Vault struct {
 	SecurityKeys webauthn.Party
 	Issuers      *issuer.Keeper
 	Keys         *Keys
+	Objects      *Objects
 	Crypto       *Crypto
 	Classes      *Classes
 	Uses         *Uses
@@ -186,6 +187,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups.taken = cfg.BackedUp
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
+	v.Objects = &Objects{keys: v.Keys}
 	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control)
 	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
 	v.SecurityKeys = webauthn.Party{Plane: v.Control, Secret: v.Members.Secret}

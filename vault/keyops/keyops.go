@@ -39,6 +39,17 @@ func Of(algorithm, issues string) Set {
 	return families[hsm.Algorithm(algorithm).Family()]
 }
 
+// objects replaces the family's row for a key that is a KMIP object. fsm refuses every other use of such a key, and this one of any other.
+var objects = Set{[]fsm.Action{fsm.OpFetch}, fsm.OpFetch}
+
+// OrObject returns the operations of a KMIP object if the key is one, and else the set itself.
+func (s Set) OrObject(is bool) Set {
+	if is {
+		return objects
+	}
+	return s
+}
+
 // Has reports whether the operation is in the set.
 func (s Set) Has(op fsm.Action) bool { return slices.Contains(s.All, op) }
 

@@ -1,0 +1,250 @@
+package fsm
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"strings"
+)
+
+// A KMIP object is a secret that is handed out to clients. Each one is a key of its own: the key's only version is an AES key that
+// never leaves the HSMs, and the secret is encrypted under it. So states, grants, backups, master rotation and erasure need to know
+// nothing of objects, and a device that can neither import nor export serves them.
+
+// Actions on KMIP objects. A client's Revoke is ActionRevoke.
+const (
+	OpFetch             Action = "key.kmip-get"
+	ActionCreateObject  Action = "key.kmip-create"
+	ActionRekeyObject   Action = "key.kmip-rekey"
+	ActionUpdateObject  Action = "key.kmip-update"
+	ActionDestroyObject Action = "key.kmip-destroy"
+	ActionRestoreObject Action = "key.kmip-restore"
+)
+
+// ObjectAlgorithm is that of the key that protects an object.
+const ObjectAlgorithm = "aes-256-gcm"
+
+// Limits of KMIP objects.
+const (
+	MaxObjectBytes     = 16 << 10 // of the secret: MySQL's keyring stores no larger one
+	MaxAttributes      = 64       // of one object
+	MaxAttributesBytes = 8 << 10  // of their names and values together
+
+	sealedOverhead = 32 // the longest nonce and the tag
+)
+
+// ObjectType is KMIP's Object Type.
+type ObjectType uint32
+
+// The types that can be stored.
+const (
+	SymmetricKey ObjectType = 2
+	SecretData   ObjectType = 7
+)
+
+// String is the type as commands and the lifecycle log name it.
+func (t ObjectType) String() string {
+	return map[ObjectType]string{SymmetricKey: "symmetric-key", SecretData: "secret-data"}[t]
+}
+
+// Content says what an object's secret is, in the numbers of KMIP 1.4 §9.1.3. It never changes.
+type Content struct {
+	Type       ObjectType `cbor:"1,keyasint,omitempty"`
+	Format     uint32     `cbor:"2,keyasint,omitempty"` // Key Format Type
+	Algorithm  uint32     `cbor:"3,keyasint,omitempty"` // Cryptographic Algorithm; 0: none
+	Bits       uint32     `cbor:"4,keyasint,omitempty"` // Cryptographic Length; 0: none
+	UsageMask  uint32     `cbor:"5,keyasint,omitempty"` // Cryptographic Usage Mask
+	SecretType uint32     `cbor:"6,keyasint,omitempty"` // Secret Data Type
+}
+
+// Object is what a key has that is a KMIP object. States share it, so it is replaced and never modified.
+type Object struct {
+	Content   `cbor:"1,keyasint,omitzero"`
+	Sealed    []byte `cbor:"2,keyasint,omitempty"` // the secret, encrypted with version 1 of the key
+	LongNonce bool   `cbor:"3,keyasint,omitempty"` // of Sealed
+	// Digest is the SHA-256 of a secret that the cluster generated. A registered one has none, because it may be a guessable password.
+	Digest     []byte      `cbor:"4,keyasint,omitempty"`
+	Registered bool        `cbor:"5,keyasint,omitempty"` // a client supplied the secret
+	Attributes []Attribute `cbor:"6,keyasint,omitempty"`
+	// ActivateAt and DeactivateAt decide only the state that clients see: see Key.ObjectState.
+	ActivateAt   Time `cbor:"7,keyasint,omitempty"`
+	DeactivateAt Time `cbor:"8,keyasint,omitempty"`
+
+	// The cluster sets the rest.
+	DestroyedAt Time   `cbor:"9,keyasint,omitempty"` // by a client; the material stays
+	ChangedAt   Time   `cbor:"10,keyasint,omitempty"`
+	Revision    uint64 `cbor:"11,keyasint,omitempty"` // index of the last change of this record
+	Replaces    KeyID  `cbor:"12,keyasint,omitempty"`
+	ReplacedBy  KeyID  `cbor:"13,keyasint,omitempty"`
+}
+
+// Attribute is one instance of an attribute that a client has set. Only transport/kmip interprets it.
+type Attribute struct {
+	Name  string `cbor:"1,keyasint,omitempty"`
+	Index uint32 `cbor:"2,keyasint,omitempty"` // tells instances of one name apart
+	Type  uint32 `cbor:"3,keyasint,omitempty"` // TTLV item type
+	Value []byte `cbor:"4,keyasint,omitempty"` // TTLV item value; of AttributeName, the text of the name
+	URI   bool   `cbor:"5,keyasint,omitempty"` // the Name Type of AttributeName
+}
+
+// The attributes by which objects are found without a scan.
+const (
+	AttributeName  = "Name"
+	AttributeGroup = "Object Group"
+)
+
+func (a Attribute) sameValue(b Attribute) bool {
+	return a.Name == b.Name && a.Type == b.Type && bytes.Equal(a.Value, b.Value)
+}
+
+func (a Attribute) equal(b Attribute) bool {
+	return a.sameValue(b) && a.Index == b.Index && a.URI == b.URI
+}
+
+func validAttributes(all []Attribute) error {
+	if len(all) > MaxAttributes {
+		return invalid("an object may have at most %d attributes; this one has %d", MaxAttributes, len(all))
+	}
+	size := 0
+	for i, a := range all {
+		if a.Name == "" {
+			return invalid("an attribute needs a name")
+		}
+		if err := validText("the name of an attribute", a.Name, maxShort); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(all[:i], func(b Attribute) bool { return a.Name == b.Name && a.Index == b.Index }) {
+			return invalid("attribute %q has the index %d twice", a.Name, a.Index)
+		}
+		size += len(a.Name) + len(a.Value)
+	}
+	if size > MaxAttributesBytes {
+		return invalid("the attributes of an object may have at most %d bytes; these have %d", MaxAttributesBytes, size)
+	}
+	return nil
+}
+
+// ObjectState is the state of an object as its clients see it at a time. The key's version is active from the beginning, because some
+// databases never activate their keys, and only an active version can be suspended.
+func (k *Key) ObjectState(now Time) KeyState {
+	v, o := k.PrimaryVersion(), k.Object
+	reached := func(t Time) bool { return !t.IsZero() && !t.After(now) }
+	switch state := v.underlying(); {
+	case !o.DestroyedAt.IsZero() || !k.hasMaterial():
+		return StateDestroyed
+	case state == StateDeactivated || state == StateCompromised:
+		return state
+	case !reached(o.ActivateAt):
+		return StatePreActive
+	case reached(o.DeactivateAt):
+		return StateDeactivated
+	}
+	return StateActive
+}
+
+// byObject keeps objects and ordinary keys apart: no other key is handed out, and an object's key does nothing else.
+func (a attempt) byObject(p Permission) Permission {
+	switch {
+	case !a.is(isObject):
+		return denyUse(CodeUnsupported, "the key is not a KMIP object, and is never handed out")
+	case a.op != OpFetch:
+		return denyUse(CodeUnsupported, "the key is a KMIP object, which clients fetch: it cannot be used to %s", a.op.Verb())
+	case a.is(destroyedByClient):
+		return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: conclave kmip restore %s", a.name)
+	}
+	return p
+}
+
+func (a *attempt) noteObject(k *Key) {
+	a.note(concernsObject, k.Object != nil || a.op == OpFetch)
+	a.note(isObject, k.Object != nil)
+	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
+}
+
+func (k Key) errObjectIsFixed() error {
+	return invalid("key %s is a KMIP object, whose identifier returns the same bytes for life: it cannot be rotated or made unexportable; "+
+		"its client replaces it, and you can suspend it", k.Name)
+}
+
+// The index of objects has an entry for each term of each object that clients can find: the term, then the key's name. A term is
+// a hash, so that all have one length whatever clients put into their names.
+const termSize = 16
+
+var everyObject = strings.Repeat("\x00", termSize)
+
+func (a Attribute) indexed() bool { return a.Name == AttributeName || a.Name == AttributeGroup }
+
+func (a Attribute) term() string {
+	sum := sha256.Sum256(slices.Concat([]byte(a.Name), a.Value))
+	return string(sum[:termSize])
+}
+
+// indexObject adds a key's entries to the index, or with a negative number removes them.
+func (k *Key) indexObject(s *State, by int) {
+	if k.Object == nil || !k.Object.DestroyedAt.IsZero() || !k.hasMaterial() {
+		return
+	}
+	terms := []string{everyObject}
+	for _, a := range k.Object.Attributes {
+		if a.indexed() {
+			terms = append(terms, a.term())
+		}
+	}
+	for _, term := range terms {
+		if by < 0 {
+			s.objects.Delete(term + string(k.Name))
+		} else {
+			s.objects.Set(term+string(k.Name), k)
+		}
+	}
+}
+
+// ObjectFilter chooses objects. A field that is zero chooses all.
+type ObjectFilter struct {
+	ID              KeyID
+	Type            ObjectType
+	Algorithm, Bits uint32
+	UsageMask       uint32 // all of these bits
+	State           KeyState
+	From, Until     Time        // of the creation, both included
+	Attributes      []Attribute // each of these values, at any index
+}
+
+func (f ObjectFilter) matches(k *Key, now Time) bool {
+	o := k.Object
+	lacks := func(want Attribute) bool { return !slices.ContainsFunc(o.Attributes, want.sameValue) }
+	return unsetOr(f.ID, k.ID) && unsetOr(f.Type, o.Type) && unsetOr(f.Algorithm, o.Algorithm) && unsetOr(f.Bits, o.Bits) &&
+		o.UsageMask&f.UsageMask == f.UsageMask && (f.State == StateUnknown || f.State == k.ObjectState(now)) &&
+		!k.CreatedAt.Before(f.From) && (f.Until.IsZero() || !k.CreatedAt.After(f.Until)) && !slices.ContainsFunc(f.Attributes, lacks)
+}
+
+func unsetOr[T comparable](want, have T) bool {
+	var unset T
+	return want == unset || want == have
+}
+
+// term is the narrowest one that all chosen objects have.
+func (f ObjectFilter) term() string {
+	for _, name := range []string{AttributeName, AttributeGroup} {
+		if i := slices.IndexFunc(f.Attributes, func(a Attribute) bool { return a.Name == name }); i >= 0 {
+			return f.Attributes[i].term()
+		}
+	}
+	return everyObject
+}
+
+// Objects lists by name the objects at or below a path that a filter chooses at a time, without those that were destroyed.
+// With a name or a group in the filter, it looks only at the objects that have it. The records must not be modified.
+func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
+	prefix := f.term() + string(folder)
+	s.objects.Ascend(prefix, func(entry string, k *Key) bool {
+		if !strings.HasPrefix(entry, prefix) {
+			return false
+		}
+		if folder.Contains(Scope(k.Name)) && f.matches(k, now) {
+			found = append(found, k)
+		}
+		return true
+	})
+	return found
+}

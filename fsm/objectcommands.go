@@ -1,0 +1,292 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// CreateObject makes a key that is a KMIP object.
+type CreateObject struct {
+	ID       KeyID    `cbor:"1,keyasint,omitempty"`
+	Folder   string   `cbor:"2,keyasint,omitempty"`
+	Material Material `cbor:"3,keyasint,omitzero"`
+	Object   Object   `cbor:"4,keyasint,omitzero"`
+}
+
+func (c CreateObject) key() KeyName { return KeyName(c.Folder + "/" + string(c.ID)) }
+
+func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, ClassStandard }
+
+// dated: an activation date changes nothing for a Get, so a database that sends one does not wait for the clocks.
+func (c CreateObject) dated() bool { return !c.Object.DeactivateAt.IsZero() }
+
+func (c CreateObject) apply(x *execution) error {
+	if err := c.check(x, ClassStandard); err != nil {
+		return err
+	}
+	c.add(x, Key{Class: ClassStandard})
+	return nil
+}
+
+func (c CreateObject) check(x *execution, class string) error {
+	o := c.Object
+	switch {
+	case o.Type.String() == "":
+		return invalid("only symmetric keys and secret data can be stored, not objects of type %d", o.Type)
+	case c.Material.Exportable:
+		return invalid("the key that protects an object cannot be exportable")
+	}
+	return cmp.Or(
+		validSize("the encrypted secret", o.Sealed, 1, MaxObjectBytes+sealedOverhead), validSize("the digest", o.Digest, 0, hashSize),
+		validAttributes(o.Attributes), validObjectDates(o.ActivateAt, o.DeactivateAt),
+		CreateKey{ID: c.ID, Name: c.key(), Algorithm: ObjectAlgorithm, Class: class, Material: c.Material}.check(x, origin{}))
+}
+
+func validObjectDates(dates ...Time) error {
+	if slices.ContainsFunc(dates, func(t Time) bool { return !t.inCalendar() }) {
+		return invalid("a date of the object is out of range")
+	}
+	return nil
+}
+
+// add stores a checked object. It takes class and labels from the key that it replaces, which has no id if there is none.
+func (c CreateObject) add(x *execution, replaced Key) {
+	o := c.Object
+	o.DestroyedAt, o.ChangedAt, o.Revision, o.Replaces, o.ReplacedBy = 0, x.state.now, x.index, replaced.ID, ""
+	o.Attributes = nilIfEmpty(o.Attributes)
+	k := Key{
+		ID: c.ID, Name: c.key(), Algorithm: ObjectAlgorithm, Class: replaced.Class, Owner: shared(x.entry.Actor), CreatedAt: x.state.now,
+		Labels:     sortedLabels(slices.DeleteFunc(slices.Clone(replaced.Labels), func(l Label) bool { return l.Name == UsersLabel })),
+		NoRotation: true, Object: &o,
+	}
+	detail := fmt.Sprintf("object=%s class=%s registered=%t%s", o.Type, k.Class, o.Registered, namesDetail(o.Attributes))
+	if replaced.ID != "" {
+		detail += " replaces=" + string(replaced.ID)
+	}
+	x.state.names.Set(k.ID, k.Name)
+	k.addVersion(x, c.Material, 0, x.deed.Action, origin{}, detail)
+}
+
+// nilIfEmpty gives a list the form in which a snapshot returns it.
+func nilIfEmpty(all []Attribute) []Attribute {
+	if len(all) == 0 {
+		return nil
+	}
+	return all
+}
+
+// namesDetail puts the names that clients know an object by into the log, which outlasts them.
+func namesDetail(all []Attribute) (detail string) {
+	for _, a := range all {
+		if a.Name == AttributeName {
+			detail += fmt.Sprintf(" name=%.256q", a.Value)
+		}
+	}
+	return detail
+}
+
+// findObject finds an object that still has its material.
+func (x *execution) findObject(name KeyName) (Key, error) {
+	k, err := x.findKey(name)
+	switch {
+	case err != nil:
+		return k, err
+	case !k.hasMaterial():
+		return k, refuse(CodeNotFound, "key %s is %s, which cannot be undone", name, k.PrimaryVersion().State)
+	case k.Object == nil:
+		return k, refuse(CodeNotFound, "key %s is not a KMIP object", name)
+	}
+	return k, nil
+}
+
+// findVisible finds an object that clients can see. revision is that of the object as the caller read it; 0: any.
+func (x *execution) findVisible(name KeyName, revision uint64) (Key, error) {
+	k, err := x.findObject(name)
+	switch {
+	case err != nil:
+		return k, err
+	case !k.Object.DestroyedAt.IsZero():
+		return k, refuse(CodeNotFound, "object %s was destroyed by a client at %s", name, stamp(k.Object.DestroyedAt))
+	case revision != 0 && revision != k.Object.Revision:
+		return k, refuse(CodeVersionConflict, "object %s has changed since revision %d was read: read it again", name, revision)
+	}
+	return k, nil
+}
+
+// putObject stores a key with another record of its object.
+func (k Key) putObject(x *execution, o Object, e Event) {
+	o.ChangedAt, o.Revision, o.Attributes = x.state.now, x.index, nilIfEmpty(o.Attributes)
+	k.Object, k.Revision = &o, x.index
+	x.state.setKey(k)
+	x.result.KeyID = k.ID
+	e.Subject, e.SubjectID = keySubject(k.Name), string(k.ID)
+	x.emit(e)
+}
+
+// RekeyObject makes an object that replaces another one, and takes its names away. The old one keeps its bytes and its state.
+type RekeyObject struct {
+	Name     KeyName      `cbor:"1,keyasint,omitempty"` // of the old one
+	Revision uint64       `cbor:"2,keyasint,omitempty"` // of the old one, from which the attributes were copied
+	Next     CreateObject `cbor:"3,keyasint,omitzero"`
+}
+
+func (c RekeyObject) key() KeyName { return c.Name }
+func (c RekeyObject) dated() bool  { return c.Next.dated() }
+
+func (c RekeyObject) concerns(_ *State, r *Resource) { r.Also = []Action{ActionUpdateObject} }
+
+// Folder is the path above a key; empty if there is none.
+func (n KeyName) Folder() string { return string(n[:max(0, strings.LastIndexByte(string(n), '/'))]) }
+
+func (c RekeyObject) apply(x *execution) error {
+	old, err := x.findVisible(c.Name, c.Revision)
+	switch {
+	case err != nil:
+		return err
+	case c.Next.Folder != c.Name.Folder():
+		return invalid("a replacement belongs in the folder of the object that it replaces")
+	case old.stopped() || x.state.cluster.Lockdown(&old) != nil || x.state.cluster.Hold.Holds(&old): // else its name would work again
+		return refuse(CodeState, "object %s is suspended or held, and cannot be replaced until an officer lifts that", c.Name)
+	}
+	if err := cmp.Or(c.Next.check(x, old.Class), x.demand(old.Class, ActionOf(RotateKey{}))); err != nil {
+		return err
+	}
+	if err := x.restrictAll(); err != nil { // it changes two keys
+		return err
+	}
+	o := *old.Object
+	o.ReplacedBy = c.Next.ID
+	o.Attributes = slices.DeleteFunc(slices.Clone(o.Attributes), func(a Attribute) bool { return a.Name == AttributeName })
+	old.putObject(x, o, Event{Detail: "replaced_by=" + string(c.Next.ID)})
+	c.Next.add(x, old)
+	return nil
+}
+
+// UpdateObject replaces what clients can set of an object.
+type UpdateObject struct {
+	Name         KeyName     `cbor:"1,keyasint,omitempty"`
+	Revision     uint64      `cbor:"2,keyasint,omitempty"` // of the object as the caller read it; 0: any
+	Attributes   []Attribute `cbor:"3,keyasint,omitempty"`
+	ActivateAt   Time        `cbor:"4,keyasint,omitempty"`
+	DeactivateAt Time        `cbor:"5,keyasint,omitempty"`
+	Activate     bool        `cbor:"6,keyasint,omitempty"` // now, whatever ActivateAt says
+}
+
+func (c UpdateObject) key() KeyName { return c.Name }
+func (c UpdateObject) dated() bool  { return !c.DeactivateAt.IsZero() }
+
+// grows: an activation must not wait for a disk.
+func (c UpdateObject) grows(*State) bool { return !c.Activate }
+
+func (c UpdateObject) apply(x *execution) error {
+	k, err := x.findVisible(c.Name, c.Revision)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(validAttributes(c.Attributes), validObjectDates(c.ActivateAt, c.DeactivateAt)); err != nil {
+		return err
+	}
+	was, state := *k.Object, k.ObjectState(x.state.now)
+	switch { // KMIP 1.4 §3.24 and §3.27
+	case (c.Activate || c.ActivateAt != was.ActivateAt) && state != StatePreActive:
+		return refuse(CodeState, "object %s is %s: only a pre-active one can be activated, or given another activation date", c.Name, state)
+	case c.DeactivateAt != was.DeactivateAt && state != StatePreActive && state != StateActive:
+		return refuse(CodeState, "object %s is %s: its deactivation date cannot be changed", c.Name, state)
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	o := was
+	o.Attributes, o.ActivateAt, o.DeactivateAt = c.Attributes, c.ActivateAt, c.DeactivateAt
+	if c.Activate {
+		o.ActivateAt = x.state.now
+	}
+	k.putObject(x, o, Event{Detail: o.changes(was)})
+	return nil
+}
+
+// changes describes an update for the log. Of the values it shows only names: the others can be anything that a client knows.
+func (o Object) changes(was Object) string {
+	var changed []string
+	for _, a := range slices.Concat(o.Attributes, was.Attributes) {
+		if !slices.ContainsFunc(o.Attributes, a.equal) || !slices.ContainsFunc(was.Attributes, a.equal) {
+			changed = append(changed, a.Name)
+		}
+	}
+	detail := ""
+	if slices.Sort(changed); len(changed) > 0 {
+		detail = fmt.Sprintf("attributes=%.1024q", strings.Join(slices.Compact(changed), ","))
+	}
+	if slices.Contains(changed, AttributeName) {
+		detail += namesDetail(o.Attributes)
+	}
+	if o.ActivateAt != was.ActivateAt {
+		detail += " activate_at=" + stampOrNone(o.ActivateAt)
+	}
+	if o.DeactivateAt != was.DeactivateAt {
+		detail += " deactivate_at=" + stampOrNone(o.DeactivateAt)
+	}
+	return strings.TrimSpace(detail)
+}
+
+// DestroyObject hides an object from clients. Its material stays until the key is destroyed, because old backups of a database may need it.
+type DestroyObject struct {
+	Name KeyName `cbor:"1,keyasint,omitempty"`
+}
+
+func (c DestroyObject) key() KeyName { return c.Name }
+
+func (c DestroyObject) apply(x *execution) error {
+	k, err := x.findVisible(c.Name, 0)
+	if err != nil {
+		return err
+	}
+	state := k.ObjectState(x.state.now)
+	if state == StateActive && !x.alone { // KMIP 1.4 §4.21
+		return refuse(CodeState, "object %s is active: revoke it before you destroy it", c.Name)
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	o := *k.Object
+	o.DestroyedAt = x.state.now
+	k.putObject(x, o, Event{Detail: "object_state=" + state.String() + " material=kept"})
+	return nil
+}
+
+func (c DestroyObject) replay(r *restore) Taken {
+	if _, err := r.findVisible(c.Name, 0); err != nil {
+		return Taken{}
+	}
+	return r.repeat(keySubject(c.Name), c)
+}
+
+// RestoreObject undoes DestroyObject.
+type RestoreObject struct {
+	Name   KeyName `cbor:"1,keyasint,omitempty"`
+	Reason string  `cbor:"2,keyasint,omitempty"`
+}
+
+func (c RestoreObject) key() KeyName { return c.Name }
+
+func (c RestoreObject) apply(x *execution) error {
+	k, err := x.findObject(c.Name)
+	if err != nil {
+		return err
+	}
+	if k.Object.DestroyedAt.IsZero() {
+		return refuse(CodeState, "object %s was not destroyed by a client, so there is nothing to restore", c.Name)
+	}
+	if err := cmp.Or(ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {
+		return err
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	o := *k.Object
+	o.DestroyedAt = 0
+	k.putObject(x, o, Event{Reason: c.Reason})
+	return nil
+}

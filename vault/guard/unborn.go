@@ -1,0 +1,29 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+)
+
+// EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet, so that one log entry can carry both the key
+// and what it protects. Such a key has no state or rights to check, and every other key is refused.
+func (g *Guard) EncryptUnborn(ctx context.Context, id fsm.KeyID, algorithm string, m fsm.Material, plaintext, aad []byte) ([]byte, error) {
+	if g.cfg.State().KeyRecordByID(id) != nil {
+		return nil, fmt.Errorf("%w: key %s is in the catalog", ErrWrongKey, id)
+	}
+	version := fsm.KeyVersion{Version: 1, Generation: m.Generation, Exportable: m.Exportable, Blob: m.Blob, MAC: m.MAC}
+	var sealed []byte
+	err := g.masters.with(ctx, Wrapped(g.cfg.ClusterID(), fsm.Key{ID: id, Algorithm: algorithm}, version), func(w hsm.WrappedKey) error {
+		key, err := g.cfg.Keys.port.Open(ctx, w)
+		if err != nil {
+			return err
+		}
+		defer key.Release()
+		sealed, err = key.Encrypt(ctx, plaintext, aad)
+		return err
+	})
+	return sealed, err
+}

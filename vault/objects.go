@@ -1,0 +1,281 @@
+package vault
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Objects stores the secrets of KMIP clients and hands them out: see fsm.Object. A ref is an object's identifier, or the name of its key.
+//
+// Only a node that serves keys answers, even where it would need no key. A database takes "not found" for the truth, and may then
+// make a new key over its old data.
+type Objects struct{ keys *Keys }
+
+// MaxLocated bounds the identifiers in one answer.
+const MaxLocated = 100_000
+
+// NewObject is what a caller asks for.
+type NewObject struct {
+	Folder string // empty: see policy.Folders
+	fsm.Content
+	// Secret is empty if the node is to generate it. It stays out of the request's hash, which the state keeps: it may be a password.
+	Secret                   []byte `json:"-"`
+	Attributes               []fsm.Attribute
+	ActivateAt, DeactivateAt fsm.Time
+	// Replaces is the ref of the object that is rekeyed, at Revision; empty: none.
+	Replaces string
+	Revision uint64
+}
+
+func (n NewObject) validate() error {
+	const leastBits, mostBits = 128, 1024
+	switch {
+	case len(n.Secret) > fsm.MaxObjectBytes:
+		return fmt.Errorf("%w: the secret has %d bytes; the limit is %d", control.ErrInvalid, len(n.Secret), fsm.MaxObjectBytes)
+	case len(n.Secret) == 0 && (n.Bits < leastBits || n.Bits > mostBits || n.Bits%8 != 0):
+		return fmt.Errorf("%w: a generated key has %d to %d bits in whole bytes, not %d", control.ErrInvalid, leastBits, mostBits, n.Bits)
+	}
+	return nil
+}
+
+// Create generates or registers a secret, and returns its key once it is committed.
+func (o *Objects) Create(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewObject) (fsm.Key, uint64, error) {
+	plane := o.keys.plane
+	s, err := o.current(ctx, c)
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	create, old := fsm.CreateObject{ID: newKeyID(), Folder: n.Folder}, fsm.Key{}
+	if n.Replaces != "" {
+		old, _, err = o.Get(ctx, c, n.Replaces)
+		create.Folder = old.Name.Folder()
+	} else if n.Folder == "" {
+		create.Folder, err = homeFolder(s, c)
+	}
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	command := func() fsm.Command {
+		if n.Replaces != "" {
+			return fsm.RekeyObject{Name: old.Name, Revision: n.Revision, Next: create}
+		}
+		return create
+	}
+	if err := plane.Authorize(ctx, c, fsm.ActionOf(command()), s.Concerned(command())); err != nil { // before the HSM works
+		return fsm.Key{}, 0, err
+	}
+	if err := o.seal(ctx, &create, n); err != nil {
+		return fsm.Key{}, 0, err
+	}
+	r, err := plane.Write(ctx, c, id, n, command())
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	k, _ := plane.State().KeyByID(r.KeyID) // of a repeated request, the first one's
+	return o.keys.written(ctx, k.Name, r)
+}
+
+// homeFolder is where a caller's new objects go. It refuses to guess: a replica might not see the other folder.
+func homeFolder(s *fsm.State, c policy.Principal) (string, error) {
+	switch folders, own := policy.Folders(s, c, fsm.ActionCreateObject), policy.OwnFolder(c.ID); {
+	case len(folders) == 1:
+		return string(folders[0]), nil
+	case slices.Contains(folders, own):
+		return string(own), nil
+	default:
+		return "", fmt.Errorf("%w: your grants allow %s in several folders (%s and %s), and the request names none: "+
+			"ask an administrator to leave one", control.ErrInvalid, fsm.ActionCreateObject, folders[0], folders[1])
+	}
+}
+
+// seal generates the key of a new object, and encrypts the secret with it.
+func (o *Objects) seal(ctx context.Context, c *fsm.CreateObject, n NewObject) (err error) {
+	if err := n.validate(); err != nil {
+		return err
+	}
+	token, secret := o.keys.token, n.Secret
+	c.Object = fsm.Object{
+		Content: n.Content, LongNonce: token.Info().GCM.LongNonce, Registered: len(secret) > 0,
+		Attributes: n.Attributes, ActivateAt: n.ActivateAt, DeactivateAt: n.DeactivateAt,
+	}
+	if !c.Object.Registered {
+		secret = make([]byte, n.Bits/8)
+		defer clear(secret)
+		if err := token.Random(secret); err != nil {
+			return err
+		}
+		digest := sha256.Sum256(secret)
+		c.Object.Digest = digest[:]
+	}
+	binding := hsm.Binding{KeyID: string(c.ID), Version: 1, Algorithm: fsm.ObjectAlgorithm}
+	if c.Material, err = o.keys.generate(ctx, binding, false); err != nil {
+		return err
+	}
+	c.Object.Sealed, err = o.keys.guard.EncryptUnborn(ctx, c.ID, fsm.ObjectAlgorithm, c.Material, secret, objectAAD)
+	return err
+}
+
+// objectAAD needs no identifier, because each object has a key of its own. It is stored in every tag, and must not change.
+var objectAAD = []byte("conclave kmip object 1")
+
+// Fetched is an object's secret.
+type Fetched struct {
+	ID fsm.KeyID
+	fsm.Content
+	Secret []byte
+	Index  uint64
+}
+
+// Fetch hands a secret out. It is a use of the object's key like any other.
+func (o *Objects) Fetch(ctx context.Context, c policy.Principal, ref string) (Fetched, error) {
+	policy.Note(ctx, fsm.OpFetch)
+	k, err := o.find(ctx, c, ref)
+	if err != nil {
+		return Fetched{}, err
+	}
+	req := guard.Request{Caller: c, Op: fsm.OpFetch, Name: k.Name}
+	if k.PrimaryVersion().State == fsm.StateCompromised { // KMIP has no field for the reason of an exception; the right is still needed
+		req.Reason = "KMIP Get of a compromised object"
+	}
+	var secret []byte
+	sel, err := o.keys.guard.Use(ctx, req, func(ctx context.Context, key guard.Key, s guard.Selected) (err error) {
+		open := key.Decrypt
+		if s.Key.Object.LongNonce {
+			open = key.DecryptLongNonce
+		}
+		clear(secret) // of an earlier try
+		secret, err = open(ctx, s.Key.Object.Sealed, objectAAD)
+		return err
+	})
+	if err != nil {
+		clear(secret)
+		return Fetched{}, err
+	}
+	return Fetched{ID: k.ID, Content: sel.Key.Object.Content, Secret: secret, Index: sel.Index}, nil
+}
+
+// find returns the key of a ref, whatever kind of key it is and whoever may see it. It asks the leader before it says that there is none.
+func (o *Objects) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
+	in := func(s *fsm.State) *fsm.Key {
+		if k := s.KeyRecordByID(fsm.KeyID(ref)); k != nil {
+			return k
+		}
+		return s.KeyRecord(fsm.KeyName(ref))
+	}
+	if k := in(o.keys.plane.State()); k != nil {
+		return k, nil
+	}
+	s, err := o.current(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if k := in(s); k != nil {
+		return k, nil
+	}
+	return nil, cmp.Or(policy.Authorize(s, c, fsm.ReadKey, s.OfKey(fsm.KeyName(ref))), noObject(ref))
+}
+
+func noObject(ref string) error {
+	return fmt.Errorf("%w: there is no KMIP object %.80q", guard.ErrNotFound, ref)
+}
+
+// current is the leader's present state, for a caller whom it knows, if this node serves keys.
+func (o *Objects) current(ctx context.Context, c policy.Principal) (*fsm.State, error) {
+	if err := o.keys.seal.Ready(); err != nil {
+		return nil, err
+	}
+	s, err := o.keys.plane.Current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s, cmp.Or(policy.Identify(s, c), o.keys.seal.MayUse(s))
+}
+
+// Get returns the key of an object, also of one that a client has destroyed.
+func (o *Objects) Get(ctx context.Context, c policy.Principal, ref string) (fsm.Key, uint64, error) {
+	policy.Note(ctx, fsm.ReadKey)
+	if err := o.keys.seal.Ready(); err != nil {
+		return fsm.Key{}, 0, err
+	}
+	found, err := o.find(ctx, c, ref)
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	k, index, err := o.keys.plane.Key(ctx, c, found.Name)
+	if err == nil && k.Object == nil {
+		return fsm.Key{}, 0, noObject(ref)
+	}
+	return k, index, err
+}
+
+// Change carries out a command for the object of a ref, and returns its key when every node has the change.
+func (o *Objects) Change(
+	ctx context.Context, c policy.Principal, id fsm.RequestID, ref string, command func(fsm.KeyName) fsm.Command,
+) (fsm.Key, uint64, error) {
+	k, _, err := o.Get(ctx, c, ref)
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	return o.keys.Order(ctx, c, id, k.Name, command(k.Name))
+}
+
+// Now is the time by which the states of objects are told. It is never before a change that this node has applied.
+func (o *Objects) Now() fsm.Time {
+	return max(fsm.TimeOf(o.keys.plane.Now()), o.keys.plane.State().Time())
+}
+
+// Located is a part of the objects that a filter chooses.
+type Located struct {
+	IDs   []fsm.KeyID
+	Total int
+	Index uint64
+}
+
+// Locate finds objects in the caller's folders, newest first; limit 0 is all. It sees every creation that was acknowledged before.
+// A caller without a folder is refused, since an empty list would say that their keys do not exist.
+func (o *Objects) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilter, offset, limit int) (Located, error) {
+	policy.Note(ctx, fsm.ReadKey)
+	if len(f.Attributes) > fsm.MaxAttributes {
+		return Located{}, fmt.Errorf("%w: a filter may have at most %d attributes", control.ErrInvalid, fsm.MaxAttributes)
+	}
+	s, err := o.current(ctx, c)
+	if err != nil {
+		return Located{}, err
+	}
+	var found []*fsm.Key
+	refusal, admitted := policy.ErrNotUser, false
+	for _, folder := range policy.Folders(s, c, fsm.OpFetch, fsm.ActionCreateObject) {
+		if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Name: fsm.KeyName(folder), Class: fsm.ClassStandard}); err != nil {
+			refusal = err
+			continue
+		}
+		found, admitted = append(found, s.Objects(folder, f, o.Now())...), true
+	}
+	if !admitted {
+		return Located{}, fmt.Errorf("you have no folder of KMIP objects (conclave kmip client): %w", refusal)
+	}
+	found = slices.DeleteFunc(found, func(k *fsm.Key) bool { return policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil })
+	slices.SortFunc(found, func(a, b *fsm.Key) int { return cmp.Or(cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(b.ID, a.ID)) })
+	found = slices.Compact(found) // folders may be nested
+	page := found[min(offset, len(found)):]
+	if limit > 0 {
+		page = page[:min(limit, len(page))]
+	}
+	if len(page) > MaxLocated {
+		return Located{}, fmt.Errorf("%w: %d objects match, and an answer holds %d: ask in pages", control.ErrInvalid, len(page), MaxLocated)
+	}
+	out := Located{IDs: make([]fsm.KeyID, len(page)), Total: len(found), Index: s.Applied()}
+	for i, k := range page {
+		out.IDs[i] = k.ID
+	}
+	return out, nil
+}
