@@ -158,6 +158,7 @@ func TestEachRule(t *testing.T) {
 		"+logs-filling":             func(f *alert.Facts) { f.Logs = "its archive is behind" },
 		"+backup-failed":            func(f *alert.Facts) { f.BackupFailed, f.BackupEvery, f.BackupAt = true, day, now.Add(-47*time.Hour) },
 		"+backup-old":               func(f *alert.Facts) { f.BackupEvery, f.BackupAt = day, now.Add(-49*time.Hour) },
+		"+keys-not-backed-up":       func(f *alert.Facts) { f.Unsaved = now.Add(-61 * time.Second) },
 		"+node-certificate-ending":  func(f *alert.Facts) { f.Certificate = now.Add(13 * day) },
 		"+authority-ending":         func(f *alert.Facts) { f.Authority = now.Add(20 * day) },
 	} {

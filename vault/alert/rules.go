@@ -39,6 +39,8 @@ type Facts struct {
 	BackupEvery  time.Duration
 	BackupAt     time.Time
 	BackupFailed bool
+	// Unsaved is when the oldest key material was made that the node has not brought to its backup destination; zero: there is none.
+	Unsaved time.Time
 	// BackedUp is true if this node has ever written a backup, by itself or for a client.
 	BackedUp bool
 	// NoLease: the node is unsealed and should serve, but has no lease. NoRestart: it is unsealed, and a restart would need custodians.
@@ -107,6 +109,8 @@ const (
 	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
 	compromiseShown       = 30 * day
 	missedBackups         = 2
+	savedWithin           = time.Minute
+	kmipClientWithin      = 30 * day
 	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
 )
 
@@ -158,6 +162,12 @@ var Rules = []Rule{
 	{Name: "backup-failed", Severity: Warning, Why: "what is not in a backup is lost with the cluster", Next: "conclave status",
 		what: func(f Facts) string { return when(f.BackupFailed, "the node's latest backup failed") }},
 	{Name: "backup-old", Severity: Critical, hold: 30 * time.Minute, Why: "what is not in a backup is lost with the cluster", Next: "conclave help backup", what: oldBackup},
+	{Name: "keys-not-backed-up", Severity: Critical,
+		Why: "data that the new keys protect is lost with the cluster", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(!f.Unsaved.IsZero() && f.Now.Time().Sub(f.Unsaved) >= savedWithin,
+				"key material made since %s is not at the backup destination", f.Unsaved.UTC().Format("2006-01-02 15:04 MST"))
+		}},
 	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
 		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
 	{Name: "authority-ending", Severity: Critical, Cluster: true, Why: "clients will refuse every node", Next: "conclave help certificates",
@@ -170,6 +180,8 @@ var Rules = []Rule{
 			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
 				"only certificates or tokens in the last tenth of their lifetime")
 		}},
+	{Name: "kmip-clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding},
 	{Name: "keys-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "no new version will replace them, so they will stop signing and encrypting", Next: "conclave key list -o json",
 		what: func(f Facts) string {
@@ -326,6 +338,17 @@ func readDrained(f *Facts) {
 			f.Drained = append(f.Drained, string(n.ID))
 		}
 	}
+}
+
+func kmipClientsEnding(f Facts) string {
+	const shown = 10
+	ending := f.State.ObjectClientsEnding(f.Now, f.Now.Add(kmipClientWithin))
+	var names []string
+	for _, who := range ending[:min(len(ending), shown)] {
+		names = append(names, string(who))
+	}
+	return count(len(ending), "KMIP client has", "KMIP clients have",
+		"a certificate that expires within 30 days, or has expired: "+strings.Join(names, ", "))
 }
 
 func destructions(f Facts) string {

@@ -34,6 +34,8 @@ type Manifest struct {
 	First uint64
 	// Since is 0 in a backup. Otherwise the file has only the restrictions made after a backup whose log had this many events: see WriteRestrictions.
 	Since uint64
+	// Base is zero, except in an increment, where it is the Digest of the backup that it continues, and Since that backup's events.
+	Base [32]byte
 	// Checkpoint is Log, signed by the node, for whoever keeps the log's checkpoints.
 	Checkpoint string
 	// Algorithms are those of the keys that live, sorted: an HSM must know them all to use every key.
@@ -74,6 +76,7 @@ type manifestText struct {
 	Checkpoint string       `json:"log_checkpoint"`
 	First      uint64       `json:"log_first_leaf,omitempty"`
 	Since      uint64       `json:"restrictions_since,omitempty"`
+	Base       string       `json:"base_state_digest,omitempty"`
 	Algorithms []string     `json:"algorithms"`
 	Master     masterText   `json:"master"`
 	Rosters    []rosterText `json:"rosters"`
@@ -140,6 +143,9 @@ func (m Manifest) encode() ([]byte, error) {
 			}
 		}),
 	}
+	if m.IsIncrement() {
+		t.Base = hex.EncodeToString(m.Base[:])
+	}
 	b, err := json.MarshalIndent(t, "", "  ")
 	return append(b, '\n'), err
 }
@@ -169,6 +175,13 @@ func decodeManifest(text []byte) (Manifest, error) {
 		Cluster: t.Cluster, Epoch: t.Epoch, Index: t.Index, Time: t.Time, Written: t.Written, Node: t.Node, Alone: t.Alone, Identity: t.Identity, Software: t.Software,
 		Digest: [32]byte(digest), Checkpoint: t.Checkpoint, First: t.First, Since: t.Since, Algorithms: t.Algorithms,
 		Master: fsm.Master{Generation: t.Master.Generation, Threshold: t.Master.Threshold, Commitments: t.Master.Commitments, Check: t.Master.Check, Backup: t.Master.Backup},
+	}
+	if t.Base != "" {
+		base, err := hex.DecodeString(t.Base)
+		if err != nil || len(base) != len(m.Base) || m.Since == 0 {
+			return Manifest{}, fmt.Errorf("%w: the digest of the backup that it continues is malformed", ErrBackup)
+		}
+		m.Base = [32]byte(base)
 	}
 	for _, r := range t.Rosters {
 		next := fsm.Roster{

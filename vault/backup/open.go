@@ -197,6 +197,7 @@ func (f *File) verifySums(key proof.Key) error {
 type Content struct {
 	file *File
 	key  *ceremony.BackupIdentity
+	base *Content // of an increment: the backup that it continues
 
 	floor fsm.Floor // of the state, once that was read
 }
@@ -225,8 +226,10 @@ func (c *Content) open(name string) (io.Reader, io.Closer, error) {
 	return opened, r, nil
 }
 
-// State reads the state, which is the one that the manifest names.
-func (c *Content) State() (*fsm.State, error) {
+func (c *Content) readState() (*fsm.State, error) {
+	if c.base != nil {
+		return c.changedState()
+	}
 	r, closer, err := c.open(stateName)
 	if err != nil {
 		return nil, err
@@ -236,7 +239,16 @@ func (c *Content) State() (*fsm.State, error) {
 	if err := machine.Restore(r); err != nil {
 		return nil, release.Wrap(ErrBackup, err)
 	}
-	s, m := machine.State(), c.file.manifest
+	return machine.State(), nil
+}
+
+// State reads the state, which is the one that the manifest names.
+func (c *Content) State() (*fsm.State, error) {
+	s, err := c.readState()
+	if err != nil {
+		return nil, err
+	}
+	m := c.file.manifest
 	if s.ClusterID() != m.Cluster || s.Applied() != m.Index || s.Tree() != m.Log || s.Digest() != m.Digest || s.Cluster().Floor.Leaf != m.First {
 		return nil, fmt.Errorf("%w: its state is not the one that its manifest names", ErrBackup)
 	}
@@ -260,8 +272,11 @@ func (c *Content) Events() iter.Seq2[[]byte, error] {
 			return
 		}
 		defer closer.Close()
-		tree := c.floor.Tree()
-		for event, err := range eventsOf(r) {
+		tree, events := c.floor.Tree(), eventsOf(r)
+		if c.base != nil {
+			events = c.afterBase(events)
+		}
+		for event, err := range events {
 			if !yield(event, err) || err != nil {
 				return
 			}

@@ -31,11 +31,15 @@ const (
 	stateName        = "state.age"
 	logName          = "log.age"
 	restrictionsName = "restrictions.age"
+	changesName      = "changes.age"
 	sumsName         = "SHA256SUMS"
 )
 
 // members are those of the archive in their order; the last one has the sums of the others.
 func (m Manifest) members() []string {
+	if m.IsIncrement() {
+		return []string{manifestName, changesName, logName, sumsName}
+	}
 	if m.Since > 0 {
 		return []string{manifestName, restrictionsName, sumsName}
 	}
@@ -64,7 +68,7 @@ type Source struct {
 // Write writes a backup as a stream, and returns what its manifest says. It needs no master: a sealed node writes one as well. What was written is of no use if it
 // fails: a reader finds no end.
 func Write(w io.Writer, s Source) (Manifest, error) {
-	return s.write(w, 0, map[string]func(io.Writer) error{stateName: s.State.WriteSnapshot, logName: s.writeLog})
+	return s.write(w, 0, [32]byte{}, map[string]func(io.Writer) error{stateName: s.State.WriteSnapshot, logName: s.writeLog})
 }
 
 // WriteRestrictions writes the restrictions made after a backup; since is the number of events in that backup's log. Who restores the backup applies them again, else revoked rights
@@ -73,10 +77,10 @@ func WriteRestrictions(w io.Writer, s Source, since uint64) (Manifest, error) {
 	if size := s.State.Tree().Size; since == 0 || since > size {
 		return Manifest{}, fmt.Errorf("%w: it has %d events, and the backup had %d", ErrLog, size, since)
 	}
-	return s.write(w, since, map[string]func(io.Writer) error{restrictionsName: func(w io.Writer) error { return s.writeRestrictions(w, since) }})
+	return s.write(w, since, [32]byte{}, map[string]func(io.Writer) error{restrictionsName: func(w io.Writer) error { return s.writeRestrictions(w, since) }})
 }
 
-func (s Source) write(w io.Writer, since uint64, contents map[string]func(io.Writer) error) (Manifest, error) {
+func (s Source) write(w io.Writer, since uint64, base [32]byte, contents map[string]func(io.Writer) error) (Manifest, error) {
 	signer, err := proof.NewSigner(proof.KeyName(s.State.ClusterID(), string(s.Node)), s.Identity)
 	if err != nil {
 		return Manifest{}, err
@@ -85,7 +89,7 @@ func (s Source) write(w io.Writer, since uint64, contents map[string]func(io.Wri
 	if err != nil {
 		return Manifest{}, err
 	}
-	m.Since = since
+	m.Since, m.Base = since, base
 	text, err := m.encode()
 	if err != nil {
 		return Manifest{}, err
@@ -153,10 +157,14 @@ func algorithms(s *fsm.State) []string {
 	}
 }
 
-// writeLog checks what it writes: a disk may have lost or changed some of it.
 func (s Source) writeLog(w io.Writer) error {
-	tree, want := s.State.Cluster().Floor.Tree(), s.State.Tree()
-	if want.Size > 0 {
+	return s.writeLogAfter(w, s.State.Cluster().Floor.Tree())
+}
+
+// writeLogAfter checks what it writes: a disk may have lost or changed some of it.
+func (s Source) writeLogAfter(w io.Writer, tree fsm.Frontier) error {
+	want := s.State.Tree()
+	if want.Size > tree.Size() {
 		for event, err := range s.Log(tree.Size()) {
 			if err != nil {
 				return err

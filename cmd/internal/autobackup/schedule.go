@@ -37,7 +37,9 @@ const (
 
 // Source is the node that is saved.
 type Source interface {
-	SaveOwn(ctx context.Context, w io.Writer) (backup.Manifest, error)
+	SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *backup.Base, error)
+	SaveIncrement(ctx context.Context, w io.Writer, base *backup.Base) (backup.Manifest, error)
+	NextMaterial(ctx context.Context, leaf, size uint64) (fsm.Event, bool, error)
 	SaveRestrictions(ctx context.Context, w io.Writer, since uint64) (backup.Manifest, error)
 	State() *fsm.State
 }
@@ -57,6 +59,7 @@ type Schedule struct {
 	last    saved
 	trouble string // why the latest backup failed
 	lacking string // why the latest restrictions are not beside it
+	fresh   increments
 
 	again time.Time  // no backup before; that loop's alone
 	small sync.Mutex // held while restrictions are written, which may hang longer than they are waited for
@@ -74,6 +77,13 @@ type saved struct {
 	Generation uint32         `json:"generation,omitempty"`
 	// Mounted is the directory, if that was on another file system than the node's data.
 	Mounted string `json:"mounted,omitempty"`
+	// Increment is how many events the lifecycle log of its increment ends with; 0: it has none.
+	Increment uint64 `json:"increment,omitempty"`
+
+	// Only the process that wrote the backup knows these.
+	base     *backup.Base
+	size     counter
+	outgrown bool // by its increment
 }
 
 // place is where backups go.
@@ -89,6 +99,7 @@ type place interface {
 // NewSchedule makes a schedule, and starts nothing. notes is a file in the node's data directory.
 func NewSchedule(cfg config.Backup, node, notes string, log *slog.Logger) *Schedule {
 	s := &Schedule{cfg: cfg, node: node, notes: notes, log: log, place: command(cfg.Command), now: time.Now, device: device}
+	s.fresh.started, s.fresh.wake = time.Now(), make(chan struct{}, 1)
 	if cfg.Directory != "" {
 		s.place = directory(cfg.Directory)
 	}
@@ -99,7 +110,8 @@ func NewSchedule(cfg config.Backup, node, notes string, log *slog.Logger) *Sched
 func (s *Schedule) Status() *members.BackupStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &members.BackupStatus{At: s.last.Time, Index: s.last.Index, Every: s.cfg.Every, Error: cmp.Or(s.trouble, s.lacking), Verified: s.cfg.Directory != ""}
+	trouble := cmp.Or(s.trouble, s.lacking, s.fresh.trouble)
+	return &members.BackupStatus{At: s.last.Time, Index: s.last.Index, Every: s.cfg.Every, Error: trouble, Verified: s.cfg.Directory != ""}
 }
 
 // Needed is the first leaf of the lifecycle log that the schedule may still read: what took a right away after the last backup is saved beside it.
@@ -109,18 +121,22 @@ func (s *Schedule) Needed() uint64 { return s.latest().Events }
 func (s *Schedule) Run(ctx context.Context, from Source) error {
 	s.remember()
 	g, ctx := errgroup.WithContext(ctx)
-	for _, look := range []func(context.Context, Source){s.saveBackup, s.saveRestrictions} {
+	repeat := func(look func(context.Context, Source), wake <-chan struct{}) {
 		g.Go(func() error {
 			for {
 				look(ctx, from)
 				select {
 				case <-time.After(lookEvery):
+				case <-wake:
 				case <-ctx.Done():
 					return ctx.Err()
 				}
 			}
 		})
 	}
+	repeat(s.saveBackup, s.fresh.wake)
+	repeat(s.saveRestrictions, nil)
+	repeat(s.saveIncrement, nil)
 	return g.Wait()
 }
 
@@ -168,7 +184,7 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	if last.Name != "" && !s.place.has(last.Name) { // somebody removed it, or the disk is away: there is none to speak of
 		last = saved{Mounted: last.Mounted}
 		s.mu.Lock()
-		s.last = last
+		s.last, s.fresh.next = last, 0
 		s.mu.Unlock()
 	}
 	if _, mastered := state.Master(); !mastered || !s.due(now, last, state) { // without a master nobody could open it
@@ -180,7 +196,7 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	}
 	if err == nil {
 		s.log.Info("backup saved", "name", fresh.Name, "index", fresh.Index)
-		err = s.note(func(last *saved) { *last = *fresh })
+		err = s.note(func(last *saved) { *last, s.fresh.wantsFull = *fresh, false })
 	}
 	trouble := ""
 	if s.again = (time.Time{}); err != nil {
@@ -235,7 +251,8 @@ func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 func (s *Schedule) due(now time.Time, last saved, state *fsm.State) bool {
 	age := now.Sub(last.Time)
 	another := state.Applied() >= last.Index && state.Tree().Size < last.Events
-	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another || state.Applied() >= last.Index && last.Shares != dealing(state))
+	dealt := state.Applied() >= last.Index && last.Shares != dealing(state)
+	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another || dealt || s.fullIsWanted())
 }
 
 func dealing(s *fsm.State) fsm.CeremonyID {
@@ -267,8 +284,8 @@ func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*sav
 			return err
 		}
 		return s.place.put(ctx, fresh.Name, func(ctx context.Context, w io.Writer) error {
-			m, err := from.SaveOwn(ctx, w)
-			fresh.Index, fresh.Events = m.Index, m.Log.Size
+			m, base, err := from.SaveBase(ctx, io.MultiWriter(w, &fresh.size))
+			fresh.Index, fresh.Events, fresh.base = m.Index, m.Log.Size, base
 			if err == nil {
 				fresh.Shares, fresh.Generation = m.Roster().Dealing, m.Master.Generation
 			}
@@ -396,7 +413,7 @@ func (d directory) keep(n int, newest string) error {
 	slices.Sort(stamps)
 	var errs []error
 	for _, old := range stamps[:max(0, len(stamps)+1-n)] {
-		for _, suffix := range []string{restrictionsSuffix, backupSuffix} {
+		for _, suffix := range []string{restrictionsSuffix, incrementSuffix, backupSuffix} {
 			if err := os.Remove(filepath.Join(string(d), old+suffix)); !errors.Is(err, fs.ErrNotExist) {
 				errs = append(errs, err)
 			}

@@ -243,9 +243,9 @@ func TestADiskThatIsNotMounted(t *testing.T) {
 // broken is a node whose disk fails under way.
 type broken struct{ Source }
 
-func (broken) SaveOwn(_ context.Context, w io.Writer) (backup.Manifest, error) {
+func (broken) SaveBase(_ context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
 	_, _ = w.Write([]byte("half a backup"))
-	return backup.Manifest{}, errors.New("the disk failed")
+	return backup.Manifest{}, nil, errors.New("the disk failed")
 }
 
 // TestCommand: a program gets whole files alone, and what it says of its own failure is shown.

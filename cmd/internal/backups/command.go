@@ -161,6 +161,7 @@ type view struct {
 	Events     uint64    `json:"events"`
 	First      uint64    `json:"first_leaf,omitempty"` // earlier events are in archives
 	Since      uint64    `json:"restrictions_since,omitempty"`
+	Increment  bool      `json:"increment,omitempty"` // it has the changes since a backup with that many events
 	Algorithms []string  `json:"algorithms"`
 	Needed     uint32    `json:"custodians_needed"`
 	Custodians []string  `json:"custodians"`
@@ -186,6 +187,7 @@ func verify(env *cli.Env, path string, who *custody.Holder) error {
 		File: path, Bytes: info.Size(), Cluster: m.Cluster, Index: m.Index, Time: m.Time, Written: m.Written, Node: string(m.Node), InRoster: m.InRoster(), Alone: m.Alone, Software: m.Software,
 		Events: m.Log.Size, First: m.First, Since: m.Since, Algorithms: m.Algorithms, Needed: m.Roster().Threshold, Genesis: fmt.Sprintf("%x", fsm.RosterHash(m.Rosters[0])),
 	}
+	v.Increment = m.IsIncrement()
 	for _, c := range m.Roster().Custodians {
 		v.Custodians = append(v.Custodians, string(c.Name))
 	}

@@ -78,6 +78,7 @@ func (n *node) facts() alert.Facts {
 		b := n.backups.Status()
 		f.BackupEvery, f.BackupAt, f.BackupFailed = b.Every, b.At, b.Error != ""
 		f.BackedUp = f.BackedUp || !b.At.IsZero()
+		f.Unsaved = n.backups.Unsaved()
 	}
 	return f
 }

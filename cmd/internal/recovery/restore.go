@@ -40,9 +40,11 @@ type Restoration struct {
 	cfg   config.Config
 	token token.Token
 	file  *backup.File
-	saved backup.Manifest
+	saved backup.Manifest // of the increment, if there is one
 	later []later
 	tell  Progress
+
+	increment *backup.File // nil: none
 }
 
 // Open checks a backup and the later logs, and opens the new node's token. The caller closes the result.
@@ -59,7 +61,10 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 	if r.file, err = backup.Open(path); err != nil {
 		return nil, err
 	}
-	if r.saved = r.file.Manifest(); r.saved.Since > 0 {
+	if r.saved = r.file.Manifest(); r.saved.IsIncrement() {
+		return nil, fmt.Errorf("%s contains only the changes since a backup: keep it next to that backup, and pass the backup", path)
+	}
+	if r.saved.Since > 0 {
 		return nil, fmt.Errorf("%s contains only the revocations since a backup: pass it with --log, and pass the backup as the argument",
 			path)
 	}
@@ -67,8 +72,11 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 		return nil, fmt.Errorf("node %s, which wrote %s, is not in the custodians' roster: anybody could have made it, and nothing was "+
 			"restored; use a backup that another node wrote", r.saved.Node, path)
 	}
+	if logs, err = r.takeIncrement(logs); err != nil {
+		return nil, err
+	}
 	for _, log := range logs {
-		l, err := openLater(log, r.saved, logKeys)
+		l, err := openLater(log, r.file.Manifest(), logKeys)
 		if err != nil {
 			return nil, fmt.Errorf("--log %s: %w", log, err)
 		}
@@ -114,7 +122,11 @@ func emptySurvivor(cfg config.Config, t hsm.Token) (*Survivor, error) {
 
 // WithRestrictions adds the file with what was revoked after a backup that a node has saved beside it: whoever forgets it gives those rights back.
 func WithRestrictions(path string, logs []string) ([]string, error) {
-	own := autobackup.Restrictions(path)
+	return withBeside(autobackup.Restrictions(path), logs)
+}
+
+// withBeside adds a file to logs if it exists, and is not among them.
+func withBeside(own string, logs []string) ([]string, error) {
 	beside, err := os.Stat(own)
 	if errors.Is(err, os.ErrNotExist) {
 		return logs, nil
@@ -139,6 +151,9 @@ func (r *Restoration) Close() (err error) {
 	if r.file != nil {
 		err = errors.Join(err, r.file.Close())
 	}
+	if r.increment != nil {
+		err = errors.Join(err, r.increment.Close())
+	}
 	if r.token != nil {
 		err = errors.Join(err, r.token.Close())
 	}
@@ -148,7 +163,7 @@ func (r *Restoration) Close() (err error) {
 // known is the time up to which it is known what was revoked.
 func (r *Restoration) known() (until fsm.Time) {
 	for _, l := range r.later {
-		if l.first <= r.saved.Log.Size {
+		if l.first <= r.saved.Log.Size && (r.increment == nil || l.until.After(fsm.TimeOf(r.saved.Time))) {
 			until = max(until, l.until)
 		}
 	}
@@ -160,6 +175,9 @@ func (r *Restoration) files() [32]byte {
 	sums := [][32]byte{}
 	for _, l := range r.later {
 		sums = append(sums, l.sum)
+	}
+	if r.increment != nil {
+		sums = append(sums, r.increment.Sum())
 	}
 	slices.SortFunc(sums, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 	all := sha256.New()
@@ -264,7 +282,7 @@ func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ce
 	if err != nil {
 		return nil, nil, err
 	}
-	content, err := r.file.Content(key)
+	content, err := r.content(key)
 	if err == nil && also != nil {
 		err = also(secret)
 	}
@@ -334,6 +352,9 @@ func (r *Restoration) revoked(key *ceremony.BackupIdentity) (all []fsm.Event, er
 			return nil, err
 		}
 		for _, e := range events {
+			if r.incrementHas(l, e) {
+				continue
+			}
 			if text := string(e.Encode()); !known[text] {
 				known[text], all = true, append(all, e)
 			}

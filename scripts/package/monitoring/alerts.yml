@@ -355,6 +355,20 @@ groups:
           summary: "usage-log-summarised: a summary lacks the time and request ID of each use."
           description: "Run conclave help audit."
 
+      - alert: ConclaveKeysNotBackedUp
+        expr: conclave_alert{name="keys-not-backed-up"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "keys-not-backed-up: data that the new keys protect is lost with the cluster."
+          description: "Run conclave status."
+
+      - alert: ConclaveKmipClientsEnding
+        expr: max by (job) (conclave_alert{name="kmip-clients-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "kmip-clients-ending: a database notices only at its next restart, and then does not start."
+          description: "Run conclave help kmip."
+
       - alert: ConclaveRestartNeedsCustodians
         expr: conclave_alert{name="restart-needs-custodians"} == 1
         labels: {severity: warning}

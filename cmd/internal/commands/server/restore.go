@@ -19,7 +19,7 @@ import (
 // RestoreCommand is `conclave restore`.
 func RestoreCommand(env *cli.Env) *cobra.Command {
 	var file, reason, out string
-	var complete, rehearse bool
+	var complete, rehearse, noIncrement bool
 	var answers, logs []string
 	var keys recovery.LogKeys
 	cmd := &cobra.Command{
@@ -37,6 +37,9 @@ backup.
 Access that was revoked after the backup must stay revoked. A scheduled backup has a companion file, ending in ".restrictions", that
 records such changes. It is read automatically, so keep the two files together. Pass other sources with --log, in both steps: an
 export of the lifecycle log (conclave log export), or what is left of a node's data directory.
+
+Keys that were made after a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
+and brings the whole state forward to the time when it was written. A rehearsal reads neither file, unless you pass a copy with --log.
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
 keys are also held until an administrator releases them. To avoid that, use --complete, but only if you know that the sources
@@ -59,6 +62,11 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			}
 			if !rehearse { // while a cluster runs, the file changes between the two steps
 				if logs, err = recovery.WithRestrictions(args[0], logs); err != nil {
+					return err
+				}
+			}
+			if !rehearse && !noIncrement {
+				if logs, err = recovery.WithIncrement(args[0], logs); err != nil {
 					return err
 				}
 			}
@@ -105,6 +113,7 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 	cmd.Flags().BoolVar(&complete, "complete", false,
 		"declare that the backup and --log contain every revocation; hold only keys whose restrictions cannot be replayed")
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "only check that every key in the backup can be unwrapped, without restoring")
+	cmd.Flags().BoolVar(&noIncrement, "no-increment", false, "restore the backup as it was saved, without the keys made after it")
 	listflag.LinesVar(cmd.Flags(), &logs, "log",
 		"`file` with the revocations made after the backup, or a copy of the data directory of a node that cannot run any more (repeatable)")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")

@@ -30,6 +30,8 @@ func To(w io.Writer) recovery.Progress {
 			say(w, "waiting %s, during which a node that was cut off may still use keys", e.For.Round(time.Second))
 		case recovery.Gap:
 			say(w, "%v. So all keys will be held. %s.", e.Err, e.Advice)
+		case recovery.Incremented:
+			say(w, "%s brings the backup forward to %s", e.Path, e.Manifest.Time.Format(time.RFC3339))
 		case recovery.Replayed:
 			replayed(w, e.Event, e.Outcome)
 		case recovery.KeysTried:

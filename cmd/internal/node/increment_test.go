@@ -1,0 +1,69 @@
+package node
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// TestARestoreIncludesTheIncrement, and the restrictions from before and after it.
+func TestARestoreIncludesTheIncrement(t *testing.T) {
+	inWorld(t, func(w *world) {
+		first := w.unsealed(1)
+		suspend := func(name fsm.KeyName) {
+			_, _, err := first.vault.Keys.Order(w.ctx(), w.admin, request(), name, fsm.ChangeKey{Name: name, Action: fsm.ActionSuspend, Reason: "r"})
+			w.must(err)
+		}
+		w.create(first, "old", hsm.Ed25519)
+		saved := filepath.Join(t.TempDir(), "a.backup")
+		var m backup.Manifest
+		var base *backup.Base
+		w.must(wholefile.Write(saved, func(out io.Writer) (err error) {
+			m, base, err = first.vault.Backups.SaveBase(w.ctx(), out)
+			return err
+		}))
+		suspend("old")
+		w.create(first, "new", hsm.Ed25519)
+		object, _, err := first.vault.Objects.Create(w.ctx(), w.admin, request(),
+			vault.NewObject{Folder: "kmip/db", Content: fsm.Content{Type: fsm.SymmetricKey, Bits: 256}})
+		w.must(err)
+		w.must(wholefile.Write(autobackup.Increment(saved), func(out io.Writer) error {
+			_, err := first.vault.Backups.SaveIncrement(w.ctx(), out, base)
+			return err
+		}))
+		suspend("new")
+
+		logs, err := recovery.WithIncrement(saved, []string{w.saveRestrictions(first, m.Log.Size)})
+		w.must(err)
+		state := w.restored(saved, logs, true)
+		for _, name := range []fsm.KeyName{"old", "new"} {
+			if k, _ := state.Key(name); len(k.Versions) != 1 || k.Versions[0].State != fsm.StateSuspended {
+				t.Errorf("%s: %+v", name, k.Versions)
+			}
+		}
+		if found := state.Objects("kmip/db", fsm.ObjectFilter{}, state.Time()); len(found) != 1 ||
+			!bytes.Equal(found[0].Object.Sealed, object.Object.Sealed) || state.Cluster().Hold.Holds(found[0]) {
+			t.Errorf("the objects are %+v", found)
+		}
+
+		another, _ := w.save(first)
+		w.must(os.Link(autobackup.Increment(saved), autobackup.Increment(another)))
+		for path, says := range map[string]string{another: "increment of another backup", autobackup.Increment(saved): "only the changes"} {
+			_, err := recovery.Open(w.spare(), path, []string{autobackup.Increment(another)}, nil)
+			if err == nil || !strings.Contains(err.Error(), says) {
+				t.Errorf("%s: %v", says, err)
+			}
+		}
+	})
+}

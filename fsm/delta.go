@@ -1,0 +1,160 @@
+package fsm
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+
+	"github.com/conclave-vault/conclave/fsm/release"
+)
+
+// A delta turns one state into a later one. It is the later state's records, framed as in a snapshot, in which each run of records that
+// the earlier state has too is replaced by a reference. It knows no kind of record, so whatever is added to the state is covered.
+const runKind = 255
+
+// run refers to records of the earlier state by their positions in its snapshot. Runs ascend and do not overlap.
+type run struct {
+	From  uint64 `cbor:"1,keyasint,omitempty"`
+	Count uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+// recordSum is the beginning of a record's SHA-256. A collision cannot go unnoticed: whoever applies a delta compares the digest.
+type recordSum [16]byte
+
+// Baseline is all that WriteDelta needs of the earlier state: the position of each record, by its hash. It holds no key material.
+type Baseline struct{ positions map[recordSum]uint64 }
+
+// Baseline returns the baseline of this state.
+func (s *State) Baseline() *Baseline {
+	b, at := &Baseline{positions: make(map[recordSum]uint64, s.keys.Len())}, uint64(0)
+	s.summedRecords(func(sum recordSum, _ func() []byte) {
+		b.positions[sum] = at
+		at++
+	})
+	return b
+}
+
+// summedRecords visits the records in the order of a snapshot. It encodes a key only if asked, because the digest remembers their hashes.
+func (s *State) summedRecords(visit func(sum recordSum, framed func() []byte)) {
+	var f frame
+	encode := func(number byte, row any) bool { // any: as kind.scan yields it
+		b := f.of(number, row)
+		sum := sha256.Sum256(b)
+		visit(recordSum(sum[:]), func() []byte { return b })
+		return true
+	}
+	encode(headerKind, s.header())
+	for _, k := range kinds {
+		if k.number != keyKind {
+			k.scan(s, func(row any) bool { return encode(k.number, row) })
+			continue
+		}
+		sums := make([]recordSum, 0, s.keys.Len()) // copied, so that a slow writer does not hold the digest's lock
+		s.parts.each(s, func(part *[32]byte) { sums = append(sums, recordSum(part[:])) })
+		for i, key := range s.keys.Values() {
+			visit(sums[i], func() []byte { return f.of(keyKind, key) })
+		}
+	}
+}
+
+// WriteDelta streams the difference between the state of a baseline and this one.
+func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
+	out := bufio.NewWriter(w) // it keeps the first error for Flush
+	var kept run
+	var f frame
+	endRun := func() {
+		if kept.Count > 0 {
+			_, _ = out.Write(f.of(runKind, kept))
+		}
+		kept = run{From: kept.From + kept.Count}
+	}
+	s.summedRecords(func(sum recordSum, framed func() []byte) {
+		switch at, had := since.positions[sum]; {
+		case had && at == kept.From+kept.Count:
+			kept.Count++
+		case had && at > kept.From+kept.Count:
+			endRun()
+			kept = run{From: at, Count: 1}
+		default:
+			endRun()
+			_, _ = out.Write(framed())
+		}
+	})
+	endRun()
+	_, _ = out.Write(make([]byte, 4)) // the end mark
+	return out.Flush()
+}
+
+// ApplyDelta returns the state that a delta makes of this one. ErrSnapshot. The delta does not say which state it was written
+// against, so the caller compares the digest of the result.
+func (s *State) ApplyDelta(r io.Reader) (*State, error) {
+	next, stop := iter.Pull(func(yield func([]byte) bool) {
+		_ = s.records(func(framed []byte) error { // the only error is the one below
+			if !yield(framed[frameSize:]) {
+				return io.EOF
+			}
+			return nil
+		})
+	})
+	defer stop()
+	in, p := &summingReader{in: bufio.NewReader(r), sum: sha256.New()}, patch{earlier: next, into: newRestoration()}
+	for n := 0; ; n++ {
+		record, err := in.record()
+		if err == nil && record == nil {
+			return p.into.finish()
+		}
+		if err == nil {
+			err = p.take(record)
+		}
+		if err != nil {
+			return nil, release.Wrap(ErrSnapshot, fmt.Errorf("record %d of the changes: %w", n, err))
+		}
+	}
+}
+
+// patch is a delta that is being applied.
+type patch struct {
+	earlier  func() ([]byte, bool) // returns the next record of the earlier state
+	position uint64                // of that record
+	into     *restoration
+	begun    bool
+}
+
+func (p *patch) take(record []byte) error {
+	if record[0] != runKind {
+		return p.place(record)
+	}
+	var r run
+	if unknown, err := decode(record[1:], &r); err != nil || unknown || r.From < p.position {
+		return errors.New("it is a malformed reference")
+	}
+	for ; p.position < r.From || p.position-r.From < r.Count; p.position++ {
+		old, there := p.earlier()
+		if !there {
+			return errors.New("it refers to a record that the earlier state lacks")
+		}
+		if p.position < r.From {
+			continue
+		}
+		if err := p.place(old); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *patch) place(record []byte) error {
+	first := !p.begun
+	p.begun = true
+	return p.into.restore(record[0], record[1:], first)
+}
+
+// BringsMaterial reports whether the event stored something that only a backup can bring back: a new version of any key, or whatever
+// else a command adds that needs the master key and is not a use.
+func (e Event) BringsMaterial() bool {
+	d := e.Action.Deed()
+	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses()
+}
