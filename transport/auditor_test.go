@@ -31,6 +31,7 @@ var readable = []string{
 	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns", "GetMinutes", "GetSelf",
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
 	"AnalyseIncident", "AnalyseDismissal", "GetMount", "ListMounts",
+	"GetObject", "LocateObjects",
 }
 
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.
@@ -128,7 +129,7 @@ func plausible(d protoreflect.MessageDescriptor) proto.Message {
 			m.Set(f, protoreflect.ValueOfBool(true))
 		case name == "recipient":
 			m.Set(f, protoreflect.ValueOfBytes(recipient))
-		case name == "algorithm":
+		case name == "algorithm" && f.Kind() == protoreflect.StringKind:
 			m.Set(f, protoreflect.ValueOfString("ed25519"))
 		case name == "class":
 			if f.Kind() == protoreflect.StringKind {

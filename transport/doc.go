@@ -3,6 +3,7 @@
 //	pipeline                        what every request passes: listener, TLS, identity, limits, rates, errors, the check before a release
 //	api                             the handlers of the RPCs, their table, and the conversion between protobuf and domain types
 //	rest, transit, publish, console one folder for each protocol; each turns its requests into calls of the API
+//	kmip                            likewise, at a port of its own
 //	agent, kms, p11                 protocols that run on the client's machine
 //	incident                        the analysis of a compromised key or a dismissal, for the API and the command line
 //	client, vaultpb, kind           the public Go API

@@ -3,11 +3,13 @@ package transport
 import (
 	"cmp"
 	"context"
+	"net"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/console"
+	"github.com/conclave-vault/conclave/transport/kmip"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/rest"
@@ -41,6 +43,9 @@ func New(cfg pipeline.Config, health *Health) *Server {
 	))
 	return s
 }
+
+// ServeKMIP adds KMIP at a port of its own, which the server closes when it ends. Call it before Run.
+func (s *Server) ServeKMIP(l net.Listener) { s.pipeline.Accept(kmip.Protocol(s.pipeline, l)) }
 
 // Run serves until ctx ends, then lets calls under way finish for a moment.
 func (s *Server) Run(ctx context.Context) error { return s.pipeline.Serve(ctx) }

@@ -47,6 +47,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	if pb.GetBarrier() != nil && k.Barrier.State == fsm.BarrierPending {
 		pb.Barrier.MayDecrypt = each(control.GracesOf(now.Graces().HoldingKey(k.Name)), graceToPB)
 	}
+	addObject(pb, &k, s.vault.Objects.Now())
 	cluster := now.Cluster()
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }

@@ -61,7 +61,12 @@ func conversions() map[string]conversion {
 			"reserved": {"Holders"}, "window_started_at": {"Since"}, "renewed_at": {"Renewed"},
 		}, map[string]string{"KnownSince": "the key tells it", "Versions": "the versions tell it"}},
 		"key": {key, func() proto.Message {
-			return addHold(addCalendar(addExport(addUses(keyToPB(*key), inUse), *key, true), calendar), true, &fsm.Lockdown{Reason: "theft"})
+			pb := keyToPB(*key)
+			addObject(pb, key, 0)
+			if pb.Object != nil {
+				pb.Object.State = "" // which follows from the versions too
+			}
+			return addHold(addCalendar(addExport(addUses(pb, inUse), *key, true), calendar), true, &fsm.Lockdown{Reason: "theft"})
 		},
 			map[string][]string{
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},

@@ -50,6 +50,14 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Crypto_Batch_FullMethodName:           {Cost: pipeline.Items, Relayed: true},
 	vaultpb.Crypto_Stream_FullMethodName:          {Cost: pipeline.Items},
 
+	vaultpb.Objects_CreateObject_FullMethodName:  {Cost: pipeline.KeyGeneration, Relayed: true},
+	vaultpb.Objects_GetObject_FullMethodName:     {Cost: pipeline.Lookup, Relayed: true},
+	vaultpb.Objects_FetchObject_FullMethodName:   {Cost: pipeline.KeyUse, Action: fsm.OpFetch, Relayed: true},
+	vaultpb.Objects_LocateObjects_FullMethodName: {CostOf: costOfLocate, Relayed: true},
+	vaultpb.Objects_UpdateObject_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Objects_DestroyObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Objects_RestoreObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},
 	vaultpb.Cluster_CreateJoinToken_FullMethodName:   {Cost: pipeline.Heavy},

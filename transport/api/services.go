@@ -66,6 +66,7 @@ func New(node string, v *vault.Vault) pipeline.API {
 		vaultpb.RegisterKeysServer(r, keysServer{answering: a})
 		vaultpb.RegisterClassesServer(r, classesServer{answering: a})
 		vaultpb.RegisterCryptoServer(r, cryptoServer{answering: a})
+		vaultpb.RegisterObjectsServer(r, objectsServer{answering: a})
 		vaultpb.RegisterClusterServer(r, clusterServer{answering: a})
 		vaultpb.RegisterAccessServer(r, accessServer{answering: a, inside: inside})
 		vaultpb.RegisterApprovalsServer(r, approvalsServer{answering: a})

@@ -193,6 +193,41 @@ func (c *Client) Batch(ctx context.Context, in *vaultpb.BatchRequest, opts ...gr
 	return invoke[vaultpb.BatchReply](ctx, c, vaultpb.Crypto_Batch_FullMethodName, in, opts)
 }
 
+// CreateObject generates a symmetric key, or registers a secret that the caller supplies.
+func (c *Client) CreateObject(ctx context.Context, in *vaultpb.CreateObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_CreateObject_FullMethodName, in, opts)
+}
+
+// GetObject returns the state and the attributes of an object, without its secret.
+func (c *Client) GetObject(ctx context.Context, in *vaultpb.ObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_GetObject_FullMethodName, in, opts)
+}
+
+// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
+func (c *Client) FetchObject(ctx context.Context, in *vaultpb.ObjectRequest, opts ...grpc.CallOption) (*vaultpb.FetchObjectReply, error) {
+	return invoke[vaultpb.FetchObjectReply](ctx, c, vaultpb.Objects_FetchObject_FullMethodName, in, opts)
+}
+
+// LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
+func (c *Client) LocateObjects(ctx context.Context, in *vaultpb.LocateObjectsRequest, opts ...grpc.CallOption) (*vaultpb.LocateObjectsReply, error) {
+	return invoke[vaultpb.LocateObjectsReply](ctx, c, vaultpb.Objects_LocateObjects_FullMethodName, in, opts)
+}
+
+// UpdateObject replaces the attributes and dates of an object, or activates it.
+func (c *Client) UpdateObject(ctx context.Context, in *vaultpb.UpdateObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_UpdateObject_FullMethodName, in, opts)
+}
+
+// DestroyObject hides an object from clients. Its material stays until its key is destroyed with ChangeKey.
+func (c *Client) DestroyObject(ctx context.Context, in *vaultpb.ChangeObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_DestroyObject_FullMethodName, in, opts)
+}
+
+// RestoreObject undoes DestroyObject.
+func (c *Client) RestoreObject(ctx context.Context, in *vaultpb.ChangeObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_RestoreObject_FullMethodName, in, opts)
+}
+
 // Status returns the state of the cluster and the status that each node reports.
 func (c *Client) Status(ctx context.Context, in *vaultpb.StatusRequest, opts ...grpc.CallOption) (*vaultpb.StatusReply, error) {
 	return invoke[vaultpb.StatusReply](ctx, c, vaultpb.Cluster_Status_FullMethodName, in, opts)

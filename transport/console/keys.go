@@ -97,7 +97,8 @@ type keyView struct {
 
 // Decrypts reports whether data may rest under the key.
 func (k keyView) Decrypts() bool {
-	return !k.GetPublicOnly() && slices.ContainsFunc(usesOf(k.Key), func(a fsm.Action) bool { return a == fsm.OpDecrypt || a == fsm.OpDecapsulate })
+	opens := func(a fsm.Action) bool { return a == fsm.OpDecrypt || a == fsm.OpDecapsulate || a == fsm.OpFetch }
+	return !k.GetPublicOnly() && slices.ContainsFunc(usesOf(k.Key), opens)
 }
 
 // Spent reports whether its budget allows no further use for now.
@@ -153,7 +154,7 @@ type use struct {
 
 // usesOf are the actions that a key's page shows. For an issuer that is only its main one.
 func usesOf(k *vaultpb.Key) []fsm.Action {
-	switch ops := keyops.Of(k.GetAlgorithm(), k.GetIssues()); {
+	switch ops := keyops.Of(k.GetAlgorithm(), k.GetIssues()).OrObject(k.GetObject() != nil); {
 	case k.GetIssues() != "":
 		return []fsm.Action{ops.Main}
 	case k.GetExportable() == "yes":

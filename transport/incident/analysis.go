@@ -92,7 +92,7 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 
 // MainAction is the use of a key that an attacker is after.
 func MainAction(key *vaultpb.Key) string {
-	return cmp.Or(keyops.Of(key.GetAlgorithm(), key.GetIssues()).Main, fsm.OpDecrypt).Verb()
+	return cmp.Or(keyops.Of(key.GetAlgorithm(), key.GetIssues()).OrObject(key.GetObject() != nil).Main, fsm.OpDecrypt).Verb()
 }
 
 // Holders lists who has the right to a key's MainAction.

@@ -130,7 +130,9 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 			}
 		}
 		if protocol.Listener != nil {
-			all.Go(func() error { return s.greeter(nil, map[string]*handover{"": l}).greetAt(ctx, p, protocol.Listener) })
+			own := s.greeter(nil, map[string]*handover{"": l})
+			own.config.DynamicRecordSizingDisabled = true // some clients take one TLS record for one message
+			all.Go(func() error { return own.greetAt(ctx, p, protocol.Listener) })
 		}
 		all.Go(func() error {
 			defer l.close()

@@ -78,6 +78,7 @@ func (c *Cluster) shown(n *vaulttest.Node) *tls.Certificate {
 // Server is a node's port for clients.
 type Server struct {
 	Addr      string
+	KMIP      string // address
 	intercept atomic.Pointer[grpc.UnaryServerInterceptor]
 	stream    atomic.Pointer[grpc.StreamServerInterceptor]
 	stop      func()
@@ -101,6 +102,12 @@ func (c *Cluster) serveBy(id fsm.NodeID, l net.Listener, shown func() *tls.Certi
 		Node: string(id), Vault: v, Listener: conns, Metrics: registry, Logger: slog.New(slog.DiscardHandler),
 		Certificate: shown, Unary: []grpc.UnaryServerInterceptor{s.unary}, Stream: []grpc.StreamServerInterceptor{s.streams},
 	}, health)
+	kmip, err := new(net.ListenConfig).Listen(c.t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	s.KMIP = kmip.Addr().String()
+	server.ServeKMIP(kmip)
 	ctx, end := context.WithCancel(context.WithoutCancel(c.t.Context()))
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()

@@ -1748,6 +1748,356 @@ var Crypto_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Objects_CreateObject_FullMethodName  = "/conclave.vault.v1.Objects/CreateObject"
+	Objects_GetObject_FullMethodName     = "/conclave.vault.v1.Objects/GetObject"
+	Objects_FetchObject_FullMethodName   = "/conclave.vault.v1.Objects/FetchObject"
+	Objects_LocateObjects_FullMethodName = "/conclave.vault.v1.Objects/LocateObjects"
+	Objects_UpdateObject_FullMethodName  = "/conclave.vault.v1.Objects/UpdateObject"
+	Objects_DestroyObject_FullMethodName = "/conclave.vault.v1.Objects/DestroyObject"
+	Objects_RestoreObject_FullMethodName = "/conclave.vault.v1.Objects/RestoreObject"
+)
+
+// ObjectsClient is the client API for Objects service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Objects stores the secrets of KMIP clients and hands them out. Each object is a key in the catalog, named FOLDER/ID. Numbers are those
+// of KMIP 1.4. A node that is sealed or has no lease fails every call.
+type ObjectsClient interface {
+	// CreateObject generates a symmetric key, or registers a secret that the caller supplies.
+	CreateObject(ctx context.Context, in *CreateObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// GetObject returns the state and the attributes of an object, without its secret.
+	GetObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
+	FetchObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*FetchObjectReply, error)
+	// LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
+	LocateObjects(ctx context.Context, in *LocateObjectsRequest, opts ...grpc.CallOption) (*LocateObjectsReply, error)
+	// UpdateObject replaces the attributes and dates of an object, or activates it.
+	UpdateObject(ctx context.Context, in *UpdateObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// DestroyObject hides an object from clients. Its material stays until its key is destroyed with ChangeKey.
+	DestroyObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// RestoreObject undoes DestroyObject.
+	RestoreObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+}
+
+type objectsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewObjectsClient(cc grpc.ClientConnInterface) ObjectsClient {
+	return &objectsClient{cc}
+}
+
+func (c *objectsClient) CreateObject(ctx context.Context, in *CreateObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_CreateObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) GetObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_GetObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) FetchObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*FetchObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FetchObjectReply)
+	err := c.cc.Invoke(ctx, Objects_FetchObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) LocateObjects(ctx context.Context, in *LocateObjectsRequest, opts ...grpc.CallOption) (*LocateObjectsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LocateObjectsReply)
+	err := c.cc.Invoke(ctx, Objects_LocateObjects_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) UpdateObject(ctx context.Context, in *UpdateObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_UpdateObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) DestroyObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_DestroyObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) RestoreObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_RestoreObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// ObjectsServer is the server API for Objects service.
+// All implementations must embed UnimplementedObjectsServer
+// for forward compatibility.
+//
+// Objects stores the secrets of KMIP clients and hands them out. Each object is a key in the catalog, named FOLDER/ID. Numbers are those
+// of KMIP 1.4. A node that is sealed or has no lease fails every call.
+type ObjectsServer interface {
+	// CreateObject generates a symmetric key, or registers a secret that the caller supplies.
+	CreateObject(context.Context, *CreateObjectRequest) (*ObjectReply, error)
+	// GetObject returns the state and the attributes of an object, without its secret.
+	GetObject(context.Context, *ObjectRequest) (*ObjectReply, error)
+	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
+	FetchObject(context.Context, *ObjectRequest) (*FetchObjectReply, error)
+	// LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
+	LocateObjects(context.Context, *LocateObjectsRequest) (*LocateObjectsReply, error)
+	// UpdateObject replaces the attributes and dates of an object, or activates it.
+	UpdateObject(context.Context, *UpdateObjectRequest) (*ObjectReply, error)
+	// DestroyObject hides an object from clients. Its material stays until its key is destroyed with ChangeKey.
+	DestroyObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error)
+	// RestoreObject undoes DestroyObject.
+	RestoreObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error)
+	mustEmbedUnimplementedObjectsServer()
+}
+
+// UnimplementedObjectsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedObjectsServer struct{}
+
+func (UnimplementedObjectsServer) CreateObject(context.Context, *CreateObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateObject not implemented")
+}
+func (UnimplementedObjectsServer) GetObject(context.Context, *ObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetObject not implemented")
+}
+func (UnimplementedObjectsServer) FetchObject(context.Context, *ObjectRequest) (*FetchObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchObject not implemented")
+}
+func (UnimplementedObjectsServer) LocateObjects(context.Context, *LocateObjectsRequest) (*LocateObjectsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method LocateObjects not implemented")
+}
+func (UnimplementedObjectsServer) UpdateObject(context.Context, *UpdateObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateObject not implemented")
+}
+func (UnimplementedObjectsServer) DestroyObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DestroyObject not implemented")
+}
+func (UnimplementedObjectsServer) RestoreObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreObject not implemented")
+}
+func (UnimplementedObjectsServer) mustEmbedUnimplementedObjectsServer() {}
+func (UnimplementedObjectsServer) testEmbeddedByValue()                 {}
+
+// UnsafeObjectsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ObjectsServer will
+// result in compilation errors.
+type UnsafeObjectsServer interface {
+	mustEmbedUnimplementedObjectsServer()
+}
+
+func RegisterObjectsServer(s grpc.ServiceRegistrar, srv ObjectsServer) {
+	// If the following call panics, it indicates UnimplementedObjectsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Objects_ServiceDesc, srv)
+}
+
+func _Objects_CreateObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).CreateObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_CreateObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).CreateObject(ctx, req.(*CreateObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_GetObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).GetObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_GetObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).GetObject(ctx, req.(*ObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_FetchObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).FetchObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_FetchObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).FetchObject(ctx, req.(*ObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_LocateObjects_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LocateObjectsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).LocateObjects(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_LocateObjects_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).LocateObjects(ctx, req.(*LocateObjectsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_UpdateObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).UpdateObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_UpdateObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).UpdateObject(ctx, req.(*UpdateObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_DestroyObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).DestroyObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_DestroyObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).DestroyObject(ctx, req.(*ChangeObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_RestoreObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).RestoreObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_RestoreObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).RestoreObject(ctx, req.(*ChangeObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Objects_ServiceDesc is the grpc.ServiceDesc for Objects service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Objects_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.vault.v1.Objects",
+	HandlerType: (*ObjectsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CreateObject",
+			Handler:    _Objects_CreateObject_Handler,
+		},
+		{
+			MethodName: "GetObject",
+			Handler:    _Objects_GetObject_Handler,
+		},
+		{
+			MethodName: "FetchObject",
+			Handler:    _Objects_FetchObject_Handler,
+		},
+		{
+			MethodName: "LocateObjects",
+			Handler:    _Objects_LocateObjects_Handler,
+		},
+		{
+			MethodName: "UpdateObject",
+			Handler:    _Objects_UpdateObject_Handler,
+		},
+		{
+			MethodName: "DestroyObject",
+			Handler:    _Objects_DestroyObject_Handler,
+		},
+		{
+			MethodName: "RestoreObject",
+			Handler:    _Objects_RestoreObject_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "transport/vaultpb/vault.proto",
+}
+
+const (
 	Cluster_Status_FullMethodName            = "/conclave.vault.v1.Cluster/Status"
 	Cluster_ListNodes_FullMethodName         = "/conclave.vault.v1.Cluster/ListNodes"
 	Cluster_CreateJoinToken_FullMethodName   = "/conclave.vault.v1.Cluster/CreateJoinToken"

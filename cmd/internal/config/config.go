@@ -37,7 +37,10 @@ type Config struct {
 	DataDir string `yaml:"data_dir"`
 	// API is the address that clients call. Required.
 	API Endpoint `yaml:"api"`
-	// AllowTLS12 lets clients of the API port use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false, which requires TLS 1.3.
+	// KMIP is the port for KMIP clients, such as databases and storage. Without it the node does not serve KMIP.
+	KMIP KMIP `yaml:"kmip"`
+	// AllowTLS12 lets clients of the API and KMIP ports use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false, which requires
+	// TLS 1.3.
 	AllowTLS12 bool `yaml:"allow_tls12"`
 	// Cluster is the address that other nodes call. Required.
 	Cluster Endpoint `yaml:"cluster"`
@@ -358,7 +361,7 @@ func (c Config) relativeTo(dir string) (Config, error) {
 func (c Config) validate() error {
 	errs := []error{
 		fieldError("node", fsm.ValidNodeID(c.Node)),
-		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(),
+		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(), c.KMIP.validate(c),
 		endpoint("api", c.API, true), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
 		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", c.Network, "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),

@@ -3,6 +3,8 @@ package dev
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -267,6 +270,27 @@ func (c *Cluster) AdministratorConfig(ctx context.Context, name string, addrs ..
 	defer func() { _ = admin.Close() }()
 	cert, err := issue(ctx, admin, fsm.RoleAdministrator, name)
 	return client.Config{Addresses: addrs, CACert: admin.CACert(), Certificate: cert}, err
+}
+
+// KMIPAddress is where the node with an API address serves KMIP.
+func (c *Cluster) KMIPAddress(api string) string {
+	return c.dev.places[max(slices.Index(c.Addresses(), api), 0)].KMIP
+}
+
+// User issues a certificate to a user, and returns the TLS settings with which they connect.
+func (c *Cluster) User(ctx context.Context, name string) (*tls.Config, error) {
+	admin, err := c.dev.client(adminName, c.Addresses()...)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = admin.Close() }()
+	cert, err := issue(ctx, admin, fsm.RoleUser, name)
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(admin.CACert())
+	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}}, nil
 }
 
 // Processes are the pids of the nodes.

@@ -125,6 +125,7 @@ type place struct {
 	API     string `json:"api"`
 	Cluster string `json:"cluster"`
 	Gossip  string `json:"gossip"`
+	KMIP    string `json:"kmip"`
 	HSM     string `json:"hsm,omitempty"` // hsmSoft if empty
 }
 
@@ -189,14 +190,15 @@ func (l layout) places(ctx context.Context, count int, kinds []string) ([]place,
 func assign(places []place) (*ports.Reservation, error) {
 	var addrs []string
 	for _, p := range places {
-		addrs = append(addrs, p.API, p.Cluster, p.Gossip)
+		addrs = append(addrs, p.API, p.Cluster, p.Gossip, p.KMIP)
 	}
 	r, err := ports.Keep(addrs)
 	if err != nil {
 		return nil, err
 	}
 	for i := range places {
-		places[i].API, places[i].Cluster, places[i].Gossip = r.Addrs[3*i], r.Addrs[3*i+1], r.Addrs[3*i+2]
+		p, own := &places[i], r.Addrs[4*i:]
+		p.API, p.Cluster, p.Gossip, p.KMIP = own[0], own[1], own[2], own[3]
 	}
 	return r, nil
 }
@@ -219,6 +221,7 @@ func (l layout) writeConfig(p place, all []place, first bool, module string) err
 	doc := map[string]any{
 		"node": p.ID, "datacenter": "dev", "data_dir": "data",
 		"api": map[string]string{"bind": p.API}, "cluster": map[string]any{"bind": p.Cluster}, "gossip": map[string]string{"bind": p.Gossip},
+		"kmip":  map[string]string{"bind": p.KMIP},
 		"peers": peers,
 		"hsm":   section,
 		"log":   map[string]string{"format": "text"},
@@ -235,12 +238,13 @@ func (l layout) writeConfig(p place, all []place, first bool, module string) err
 
 // writeEnv writes a file of export lines that a shell can read. name is the stem of the client's key and certificate.
 func (l layout) writeEnv(file, name string, places []place) error {
-	var addrs []string
+	var addrs, kmip []string
 	for _, p := range places {
-		addrs = append(addrs, p.API)
+		addrs, kmip = append(addrs, p.API), append(kmip, p.KMIP)
 	}
 	lines := []struct{ name, value string }{
 		{"CONCLAVE_ADDR", strings.Join(addrs, ",")},
+		{"CONCLAVE_KMIP_ADDR", strings.Join(kmip, ",")},
 		{"CONCLAVE_CACERT", l.secret("ca.crt")},
 		{"CONCLAVE_CERT", l.secret(name + ".crt")},
 		{"CONCLAVE_KEY", l.secret(name + ".key")},

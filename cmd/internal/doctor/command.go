@@ -106,7 +106,9 @@ func (c *checkup) node(ctx context.Context) []Result {
 	results = append(results, c.disk()...)
 	results = append(results, c.clocks()...)
 	for _, p := range c.ports() {
-		results = append(results, c.checkPort(ctx, p), c.checkAddress(ctx, p))
+		if results = append(results, c.checkPort(ctx, p)); p.name != "kmip" {
+			results = append(results, c.checkAddress(ctx, p))
+		}
 	}
 	results = append(results, c.pin(), c.keyProtection())
 	results = append(results, c.memory()...)

@@ -41,6 +41,9 @@ func (c *checkup) ports() []port {
 	if c.cfg.Gossip.Bind != "" {
 		all = append(all, port{"gossip", c.cfg.Gossip, true, ""})
 	}
+	if c.cfg.KMIP.Bind != "" {
+		all = append(all, port{"kmip", config.Endpoint{Bind: c.cfg.KMIP.Bind}, false, ""}) // it is not advertised
+	}
 	return all
 }
 
