@@ -26,6 +26,7 @@ var Contents = []Section{
 	{"Guides: integrations", "guides", []string{
 		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",
 		"jwt", "sign-release", "cosign", "sign-deb", "sign-code",
+		"kmip",
 	}},
 	{"Guides: access and approvals", "guides", []string{
 		"onboarding", "certificates", "tokens", "login", "company-identities", "four-eyes", "from-vault",

@@ -9,6 +9,7 @@
 #
 # Everything of the nodes lies in CONCLAVE_HOME (compose-state): configurations, PINs, the administrator's certificate, env.sh.
 # What can be set before the first "up" is kept there too: COMPOSE_PROJECT_NAME, CONCLAVE_IMAGE, CONCLAVE_PORT_N1 … N3, CONCLAVE_WAN.
+# With CONCLAVE_KMIP_PORT, the nodes serve KMIP at that port of the host and the next two.
 set -euo pipefail
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 umask 077
@@ -33,6 +34,13 @@ settle() {
   CONCLAVE_UID=${CONCLAVE_UID:-$(id -u)} CONCLAVE_GID=${CONCLAVE_GID:-$(id -g)}
   [ "$CONCLAVE_UID" -ne 0 ] || CONCLAVE_UID=65532 CONCLAVE_GID=65532
   settings=(COMPOSE_PROJECT_NAME CONCLAVE_IMAGE CONCLAVE_WAN CONCLAVE_UID CONCLAVE_GID CONCLAVE_PORT_N{1,2,3})
+  files=(-f "$repository/docker-compose.yml")
+  if [ -n "${CONCLAVE_KMIP_PORT:-}" ]; then
+    [[ $CONCLAVE_KMIP_PORT =~ ^[1-9][0-9]{0,4}$ ]] || die "CONCLAVE_KMIP_PORT is not a port number"
+    settings+=(CONCLAVE_KMIP_PORT) files+=(-f "$repository/docker-compose.kmip.yml")
+    export CONCLAVE_KMIP_PORT_N1=$CONCLAVE_KMIP_PORT CONCLAVE_KMIP_PORT_N2=$((CONCLAVE_KMIP_PORT + 1))
+    export CONCLAVE_KMIP_PORT_N3=$((CONCLAVE_KMIP_PORT + 2))
+  fi
   export CONCLAVE_HOME "${settings[@]}"
 }
 
@@ -44,9 +52,9 @@ keep_settings() {
 # compose is the plugin of the docker program where there is one, else the program of its own.
 compose() {
   if docker compose version >/dev/null 2>&1; then
-    docker compose -f "$repository/docker-compose.yml" "$@"
+    docker compose "${files[@]}" "$@"
   elif command -v docker-compose >/dev/null; then
-    docker-compose -f "$repository/docker-compose.yml" "$@"
+    docker-compose "${files[@]}" "$@"
   else
     die "neither 'docker compose' nor 'docker-compose' is here; on Debian: apt-get install docker-compose"
   fi
@@ -78,6 +86,7 @@ hsm:
 seal: ceremony
 YAML
   [ "$node" = n1 ] || echo "join: {token_file: /run/secrets/join_token}" >>"$dir/$node.yaml"
+  [ -z "${CONCLAVE_KMIP_PORT:-}" ] || echo "kmip: {bind: 0.0.0.0:5696}" >>"$dir/$node.yaml"
   chmod 0644 "$dir/$node.yaml" # it holds no secret, and the container's user reads it
   if [ ! -e "$dir/$node.pin" ]; then
     head -c 16 /dev/urandom | od -An -tx1 | tr -d ' \n' >"$dir/$node.pin.tmp"
@@ -92,6 +101,8 @@ write_environment() {
   {
     echo "export N1=127.0.0.1:$CONCLAVE_PORT_N1 N2=127.0.0.1:$CONCLAVE_PORT_N2 N3=127.0.0.1:$CONCLAVE_PORT_N3"
     echo 'export CONCLAVE_ADDR=$N1,$N2,$N3'
+    [ -z "${CONCLAVE_KMIP_PORT:-}" ] ||
+      echo "export CONCLAVE_KMIP_ADDR=127.0.0.1:$CONCLAVE_KMIP_PORT_N1,127.0.0.1:$CONCLAVE_KMIP_PORT_N2,127.0.0.1:$CONCLAVE_KMIP_PORT_N3"
     printf 'export CONCLAVE_CACERT=%q CONCLAVE_CERT=%q CONCLAVE_KEY=%q\n' "$dir/admin/ca.crt" "$dir/admin/admin.crt" "$dir/admin/admin.key"
     printf 'export CONCLAVE_HOME=%q PATH=%q:"$PATH"\n' "$dir" "$dir/bin"
   } >"$dir/env.sh"

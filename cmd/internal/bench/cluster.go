@@ -54,7 +54,7 @@ ratios.
 
 Further rows measure streams, Vault's API, and the share of a node's capacity that one identity gets for RSA. The leader is then
 killed repeatedly while one client signs and writes. Last, a second cluster is filled with keys, and encrypts with all of them in turn.
-With the defaults, all this takes about five minutes.`,
+A third one is filled with KMIP objects, and locates them by name. With the defaults, all this takes about seven minutes.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opt.each < minEach || opt.each > maxEach {
@@ -65,6 +65,11 @@ With the defaults, all this takes about five minutes.`,
 			}
 			if opt.keys < 0 || opt.keys > maxKeys || opt.kills < 0 || opt.kills > maxKills {
 				return fmt.Errorf("--keys %d, --kills %d: use 0 to %d keys, and 0 to %d kills", opt.keys, opt.kills, maxKeys, maxKills)
+			}
+			if !cmd.Flags().Changed("objects") {
+				opt.objects = opt.keys
+			} else if opt.objects < 0 || opt.objects > maxKeys {
+				return fmt.Errorf("--objects %d: use 0 to %d", opt.objects, maxKeys)
 			}
 			report, err := opt.run(cmd.Context(), env)
 			switch {
@@ -80,6 +85,7 @@ With the defaults, all this takes about five minutes.`,
 	cmd.Flags().IntVar(&opt.connections, "connections", 16, "number of connections, each making one call at a time")
 	cmd.Flags().DurationVar(&opt.each, "time", 5*time.Second, "how long each operation is measured")
 	cmd.Flags().IntVar(&opt.keys, "keys", 100_000, "number of keys in the second cluster; 0 leaves that measurement out")
+	cmd.Flags().IntVar(&opt.objects, "objects", 0, "number of KMIP objects in a third cluster (as many as --keys, if omitted)")
 	cmd.Flags().IntVar(&opt.kills, "kills", 20, "how often the leader is killed, with three nodes or more")
 	listflag.Var(cmd.Flags(), &opt.only, "only", "measure only the `rows` whose names contain one of these texts, and their baselines")
 	return cmd
@@ -88,6 +94,7 @@ With the defaults, all this takes about five minutes.`,
 type clusterOptions struct {
 	nodes, connections int
 	keys, kills        int
+	objects            int
 	each               time.Duration
 	only               []string
 }
@@ -128,6 +135,9 @@ func (o clusterOptions) run(ctx context.Context, env *cli.Env) (report ClusterRe
 	})
 	if err == nil && ctx.Err() == nil && o.keys > 0 {
 		err = in("catalog", func(ctx context.Context, m *measurement) error { return m.manyKeys(ctx, &report) })
+	}
+	if err == nil && ctx.Err() == nil && o.objects > 0 {
+		err = in("kmip", func(ctx context.Context, m *measurement) error { return m.kmipLocates(ctx, &report) })
 	}
 	return report, cmp.Or(err, ctx.Err())
 }
@@ -272,6 +282,7 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 // moreLoads make further rows, in the order of the report. They get the rows so far.
 var moreLoads = []func(*measurement, context.Context, []*load) ([]*load, error){
 	(*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).shareLoads,
+	(*measurement).kmipLoads,
 }
 
 // chosen applies --only.

@@ -96,6 +96,10 @@ func brief(answer any, o Object) Object {
 		switch m.Name {
 		case "barrier":
 			o[i] = member{"in_force", inForce(m.Value)}
+		case "object":
+			if object, ok := m.Value.(Object); ok {
+				o[i] = member{"kmip_object", Phrase{handedOut(object) + ";", "clients see it as", object.Get("state")}}
+			}
 		case "budget":
 			o[i] = member{"usage_limit", usageLimit(m.Value)}
 		}

@@ -37,6 +37,9 @@ func KeyState(o Object) any {
 	}
 	versions, _ := o.Get("versions").([]any)
 	all := []string{state}
+	if object, ok := o.Get("object").(Object); ok {
+		all = append(all, handedOut(object))
+	}
 	for _, concern := range []struct {
 		words  string
 		states []string
@@ -52,6 +55,14 @@ func KeyState(o Object) any {
 		}
 	}
 	return strings.Join(all, ", ")
+}
+
+// handedOut marks a KMIP object.
+func handedOut(object Object) string {
+	if object.Get("destroyed_at") != nil {
+		return "destroyed by client"
+	}
+	return "handed out"
 }
 
 var versionTable = Layout{

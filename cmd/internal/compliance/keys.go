@@ -115,7 +115,9 @@ func keyGenerated(f *facts, _ arguments, t *tally) {
 
 func keyHardware(f *facts, _ arguments, t *tally) {
 	t.looked(f.eachSecret(t, func(k *vaultpb.Key, v *vaultpb.KeyVersion) {
-		if v.GetOrigin() != generated {
+		if k.GetObject().GetRegistered() {
+			t.gap("%s was registered by a KMIP client: the cluster does not know where it was made", k.GetName())
+		} else if v.GetOrigin() != generated {
 			t.gap("%s version %d was %s: the cluster does not know where it was made", k.GetName(), v.GetVersion(), v.GetOrigin())
 		} else if v.GetMadeInSoftware() {
 			t.problem("%s version %d was made in software", k.GetName(), v.GetVersion())
@@ -125,7 +127,9 @@ func keyHardware(f *facts, _ arguments, t *tally) {
 
 func keyConfined(f *facts, _ arguments, t *tally) {
 	t.looked(f.eachSecret(t, func(k *vaultpb.Key, v *vaultpb.KeyVersion) {
-		if v.GetExportedAt() != nil {
+		if k.GetObject() != nil {
+			t.problem("%s is handed out to KMIP clients", k.GetName())
+		} else if v.GetExportedAt() != nil {
 			t.problem("%s version %d was exported on %s", k.GetName(), v.GetVersion(), day(v.GetExportedAt().AsTime()))
 		} else if v.GetExportable() && k.GetExportable() != "never" {
 			t.problem("%s version %d was made exportable", k.GetName(), v.GetVersion())

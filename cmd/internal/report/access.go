@@ -30,7 +30,7 @@ var keyDeeds = func() (all []*fsm.Deed) {
 }()
 
 // notOnAKey is done before there is a key, or to many at once.
-var notOnAKey = []fsm.Action{"key.create", "key.import", "key.lockdown", "key.lift-lockdown"}
+var notOnAKey = []fsm.Action{"key.create", "key.import", "key.lockdown", "key.lift-lockdown", fsm.ActionCreateObject}
 
 // managesIssuers is done only to keys that issue.
 var managesIssuers = []fsm.Action{
@@ -41,11 +41,18 @@ func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
 
-func operations(k *vaultpb.Key) keyops.Set { return keyops.Of(k.GetAlgorithm(), k.GetIssues()) }
+func operations(k *vaultpb.Key) keyops.Set {
+	return keyops.Of(k.GetAlgorithm(), k.GetIssues()).OrObject(k.GetObject() != nil)
+}
+
+// managesObjects is done only to KMIP objects.
+var managesObjects = []fsm.Action{fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRestoreObject}
 
 // fits reports whether an action can be done with a key. Of an algorithm that this program does not know, every use may.
 func fits(d *fsm.Deed, k *vaultpb.Key) bool {
 	switch {
+	case d.Action == fsm.OpFetch || slices.Contains(managesObjects, d.Action):
+		return k.GetObject() != nil
 	case !isUse(d):
 		return !slices.Contains(notOnAKey, d.Action) && (k.GetIssues() != "" || !slices.Contains(managesIssuers, d.Action))
 	case family(k) == hsm.FamilyUnknown:
@@ -279,7 +286,8 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 	if i < 0 {
 		return needs, nil
 	}
-	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(), k.GetLockdown() != "", k.GetPublicOnly(), k.GetExportable(), k.GetIssues())
+	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(), k.GetLockdown() != "", k.GetPublicOnly(), k.GetExportable(), k.GetIssues(),
+		k.GetObject().GetState())
 	if known, there := r.needing[alike]; there {
 		return known, nil
 	}

@@ -51,6 +51,8 @@ type item struct {
 	Grants []string `json:"grants"` // and denies: the id, and the rule
 	Tokens []string `json:"tokens"` // that are limited to it
 	OwnUse string   `json:"own_use"`
+
+	HandedOut bool `json:"handed_out"` // it is a KMIP object
 }
 
 type version struct {
@@ -93,7 +95,8 @@ The last use refers to the private or secret key. The users of a key are taken f
 	}
 	s, load := newSurvey(env, c), StrengthsFlag(c)
 	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by",
-		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used certainty used_by due due_what made_by purpose labels links users grants tokens own_use")
+		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used certainty used_by due due_what made_by purpose labels links users grants tokens own_use"+
+			" handed_out")
 	var within time.Duration
 	cli.SpanFlag(c, &within, "due",
 		"only keys with a date that has passed or falls within this period: rotation, end of a usage period, CA certificate expiry, "+
@@ -159,6 +162,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 		Created: timeOf(k.GetCreatedAt()), Uses: s.usesOf(name), UsedBy: []string{}, Dates: datesOf(k, s.issuers[name], strength, s.At),
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),
 	}
+	it.HandedOut = k.GetObject() != nil
 	for _, v := range k.GetVersions() {
 		one := version{v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt())}
 		it.Versions, it.LastUsed = append(it.Versions, one), later(it.LastUsed, one.LastUsed)
@@ -205,6 +209,8 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 	switch {
 	case k.GetPublicOnly():
 		return "unknown: the private half is elsewhere"
+	case k.GetObject() != nil:
+		return "only fetches: the key is handed out to KMIP clients, which use it outside"
 	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil || v.GetOrigin() == "imported" }):
 		return "only uses in the cluster: the key is also known outside"
 	case !s.allUses || fsm.KeyName(k.GetName()).Own():
@@ -217,7 +223,7 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 
 func maker(k *vaultpb.Key, v *vaultpb.KeyVersion) string {
 	switch {
-	case k.GetPublicOnly() || v.GetOrigin() == "imported":
+	case k.GetPublicOnly() || v.GetOrigin() == "imported" || k.GetObject().GetRegistered():
 		return "unknown: made outside the cluster"
 	case v.GetMadeBy() == "":
 		return "unknown: not recorded"

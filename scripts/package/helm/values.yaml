@@ -42,6 +42,10 @@ nodeServices:
   type: LoadBalancer
   annotations: {}
 
+# KMIP at port 5696 of every node and of the services: conclave help kmip
+kmip:
+  enabled: false
+
 # A node whose consensus does not answer for this long is restarted; 0: never. If it strikes all nodes at once, custodians must unseal.
 restartAfterSeconds: 300
 

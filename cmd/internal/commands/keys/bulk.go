@@ -213,6 +213,9 @@ func (j job) skips(k *vaultpb.Key) string {
 		if k.GetPublicOnly() {
 			return "only its public half is here"
 		}
+		if k.GetObject() != nil {
+			return "it is a KMIP object, which only its client replaces"
+		}
 		if s := fsm.StateNamed(state); s != fsm.StateActive && (s == fsm.StateSuspended || !slices.Contains(j.States, state)) {
 			return "it is " + state + ", and a new version would put it into use"
 		}

@@ -89,7 +89,12 @@ func exportCommand(e *cli.Env) *cobra.Command {
 		Example: "  conclave export --prefix payments/ -o yaml >keys.yaml",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			m := manifest{Keys: []keySpec{}}
-			if err := eachSelected(cmd, c, query, func(k *vaultpb.Key) { m.Keys = append(m.Keys, specOf(k)) }); err != nil {
+			add := func(k *vaultpb.Key) {
+				if k.GetObject() == nil { // apply would make an ordinary key of a KMIP object
+					m.Keys = append(m.Keys, specOf(k))
+				}
+			}
+			if err := eachSelected(cmd, c, query, add); err != nil {
 				return err
 			}
 			return m.print(e)

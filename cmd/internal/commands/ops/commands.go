@@ -12,5 +12,6 @@ func Commands(e *cli.Env) []*cobra.Command {
 		statusCommand(e), alertsCommand(e), sealCommand(e), nodeCommand(e), pkiCommand(e),
 		tokenCommand(e), agentCommand(e), consoleCommand(e), p11Command(e), levelCommand(e),
 		clockCommand(e), actionsCommand(e), versionCommand(e), kmsPluginCommand(e),
+		kmipCommand(e),
 	}
 }

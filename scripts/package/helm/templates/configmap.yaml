@@ -16,6 +16,9 @@ data:
   {{- $own := dict "node" $pod "data_dir" "/var/lib/conclave/data" "hsm" (dict "pin" (dict "file" "/run/conclave/pin")) }}
   {{- $_ := set $own "api" (dict "bind" ":7443" "advertise" (printf "%s:7443" $host)) }}
   {{- $_ := set $own "cluster" (dict "bind" ":7444" "advertise" (printf "%s:7444" $host)) }}
+  {{- if ($.Values.kmip).enabled }}
+  {{- $_ := set $own "kmip" (dict "bind" ":5696") }}
+  {{- end }}
   {{- if $.Values.datacenters }}
   {{- $_ := set $own "datacenter" (index $.Values.datacenters $i) }}
   {{- end }}

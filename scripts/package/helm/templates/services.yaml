@@ -12,6 +12,9 @@ spec:
   selector: {{- include "conclave.selector" . | nindent 4 }}
   ports:
     - {name: api, port: 7443, targetPort: api}
+    {{- if ($.Values.kmip).enabled }}
+    - {name: kmip, port: 5696, targetPort: kmip}
+    {{- end }}
     - {name: cluster, port: 7444, targetPort: cluster}
 ---
 # The nodes that serve, for clients that take one address.
@@ -27,6 +30,9 @@ spec:
   selector: {{- include "conclave.selector" . | nindent 4 }}
   ports:
     - {name: api, port: 7443, targetPort: api}
+    {{- if ($.Values.kmip).enabled }}
+    - {name: kmip, port: 5696, targetPort: kmip}
+    {{- end }}
 {{- if .Values.nodeServices.enabled }}
 {{- range $i := until (int .Values.replicas) }}
 ---
@@ -45,5 +51,8 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $i }}
   ports:
     - {name: api, port: 7443, targetPort: api}
+    {{- if ($.Values.kmip).enabled }}
+    - {name: kmip, port: 5696, targetPort: kmip}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -70,6 +70,9 @@ spec:
           ports:
             - {name: api, containerPort: 7443}
             - {name: cluster, containerPort: 7444}
+            {{- if (.Values.kmip).enabled }}
+            - {name: kmip, containerPort: 5696}
+            {{- end }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

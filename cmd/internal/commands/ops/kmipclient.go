@@ -1,0 +1,176 @@
+package ops
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+const (
+	kmipPort       = "5696"
+	kmipClientLife = 365 * 24 * time.Hour
+)
+
+// kmipActions are what a client may do in its folder.
+var kmipActions = []string{
+	fsm.OpFetch.Verb(), fsm.ActionCreateObject.Verb(), fsm.ActionUpdateObject.Verb(), fsm.ActionDestroyObject.Verb(), fsm.ActionRevoke.Verb(),
+}
+
+type onboarding struct {
+	out, product, folder, addresses string
+	request                         *vaultpb.IssueCertificateRequest
+}
+
+func kmipClient(e *cli.Env) *cobra.Command {
+	o := onboarding{request: &vaultpb.IssueCertificateRequest{Role: string(fsm.RoleUser)}}
+	products := slices.Sorted(maps.Keys(kmipProducts))
+	c := &cobra.Command{
+		Use: "client NAME --out DIR", Short: "Issue a KMIP client's certificate, grant its folder, and print its settings",
+		Long: `Issue a certificate for the user NAME, and allow that user to create, fetch, change, revoke and destroy KMIP objects in one
+folder. With --for, also print the product's settings and a systemd timer that renews the certificate.
+
+For a replica, run the command again with the same NAME, or with another NAME and the same --folder. See conclave help kmip.`,
+		Example: "  conclave kmip client orders-db --out /etc/mysql/kmip --for mysql",
+		Args:    cobra.ExactArgs(1),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if cmd.Flags().Changed("for") && !slices.Contains(products, o.product) {
+				return cli.BadArgument(fmt.Sprintf("--for %.40q is not one of %s", o.product, strings.Join(products, ", ")), "conclave help kmip")
+			}
+			return o.run(e, cmd, c, args[0])
+		}),
+	}
+	s := c.Flags()
+	s.StringVar(&o.out, "out", "", "`directory` for NAME.key, NAME.crt and ca.crt")
+	s.StringVar(&o.product, "for", "", "print the settings of this `product`: "+strings.Join(products, ", "))
+	s.StringVar(&o.folder, "folder", "", "folder of the client's objects (kmip/NAME if omitted)")
+	s.StringVar(&o.addresses, "kmip-addr", "",
+		"KMIP `addresses` for the settings, separated by commas (CONCLAVE_KMIP_ADDR, or the nodes' hosts with port "+kmipPort+", if omitted)")
+	s.Var(cli.Period{Into: &o.request.Ttl}, "ttl", "lifetime of the certificate (365d if omitted, at most 398d)")
+	s.BoolVar(&o.request.Returning, "returning", false, "reissue to the same client, whose certificates have all expired or been revoked")
+	cli.Required(c, "out")
+	cli.Complete(c, "for", products...)
+	return c
+}
+
+func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed string) error {
+	name, err := cli.HolderName(cmd.Context(), c, o.request.GetRole(), typed)
+	if err != nil {
+		return err
+	}
+	site, err := o.site(e, name)
+	if err != nil {
+		return err
+	}
+	files, err := filesFor(site.dir+"/", name)
+	if err != nil {
+		return err
+	}
+	o.request.Name, o.request.RequestId = name, e.Flags.RequestID
+	o.request.Ttl = cmp.Or(o.request.GetTtl(), durationpb.New(kmipClientLife))
+	reply, _, err := signInto(cmd, c, o.request, files)
+	if err != nil {
+		return err
+	}
+	site.files, site.life = files, time.Until(reply.GetRecord().GetNotAfter().AsTime())
+	grant := &vaultpb.Grant{Who: name, Actions: kmipActions, Path: site.folder}
+	_, err = c.ChangeGrants(cmd.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "KMIP client"})
+	if err != nil && kind.Of(err) != kind.AlreadyExists {
+		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:\n  conclave grant %s %s %s",
+			site.dir, name, strings.Join(kmipActions, ","), site.folder)
+		return err
+	}
+	if o.product == "mongodb" {
+		if err := joinPEM(cmd, files, site.bundle()); err != nil {
+			return err
+		}
+	}
+	return o.print(e, site, reply.GetRecord())
+}
+
+// site checks everything that can be checked before a certificate exists.
+func (o onboarding) site(e *cli.Env, name string) (kmipSite, error) {
+	s := kmipSite{name: name, api: e.Addresses()}
+	s.folder = cmp.Or(strings.TrimSuffix(o.folder, "/"), string(policy.OwnFolder(fsm.ActorOf("", fsm.RoleUser, name))))
+	if err := fsm.ValidKeyName(s.folder + "/" + uuid.Nil.String()); err != nil {
+		return s, cli.BadArgument(fmt.Sprintf("%.80q cannot be a folder of KMIP objects: %v", s.folder, err), "another --folder")
+	}
+	dir, err := filepath.Abs(o.out)
+	if err != nil || o.out == "" {
+		return s, cli.BadArgument("--out needs a directory", "")
+	}
+	const special = `"'\%$#;` + "`"
+	if s.dir = dir; o.product != "" && (strings.ContainsAny(dir+name, special) || strings.ContainsFunc(dir, unicode.IsControl)) {
+		return s, cli.BadArgument(fmt.Sprintf("the path %q cannot be written in settings: it has one of %s", filepath.Join(dir, name), special),
+			"another --out")
+	}
+	s.kmip = strings.FieldsFunc(e.Setting(o.addresses, "CONCLAVE_KMIP_ADDR"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	if len(s.kmip) == 0 {
+		for _, addr := range s.api {
+			if host, _, err := net.SplitHostPort(addr); err == nil && !slices.Contains(s.kmip, net.JoinHostPort(host, kmipPort)) {
+				s.kmip = append(s.kmip, net.JoinHostPort(host, kmipPort))
+			}
+		}
+	}
+	for _, addr := range s.kmip {
+		host, port, err := net.SplitHostPort(addr)
+		if _, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || host == "" || strings.ContainsAny(host, special) {
+			return s, cli.BadArgument(fmt.Sprintf("the KMIP address %.80q is not HOST:PORT", addr), "--kmip-addr HOST:"+kmipPort)
+		}
+	}
+	if len(s.kmip) == 0 {
+		return s, cli.BadArgument("the KMIP address is not known", "--kmip-addr HOST:"+kmipPort)
+	}
+	return s, nil
+}
+
+// joinPEM writes the certificate and its key into one file, as MongoDB reads them.
+func joinPEM(cmd *cobra.Command, files certificateFiles, path string) error {
+	certificate, errCertificate := os.ReadFile(files.certificate)
+	key, errKey := os.ReadFile(files.key)
+	if err := errors.Join(errCertificate, errKey); err != nil {
+		return err
+	}
+	return cli.CreateFile(cmd.Context(), path, slices.Concat(certificate, key), 0o600)
+}
+
+func (o onboarding) print(e *cli.Env, s kmipSite, made *vaultpb.Certificate) error {
+	answer := cli.Object{
+		{Name: "name", Value: s.name}, {Name: "folder", Value: s.folder}, {Name: "addresses", Value: strings.Join(s.kmip, ",")},
+		{Name: "key", Value: s.files.key}, {Name: "certificate", Value: s.files.certificate}, {Name: "ca", Value: s.files.ca},
+		{Name: "serial", Value: made.GetSerial()}, {Name: "not_after", Value: made.GetNotAfter().AsTime()},
+	}
+	if o.product == "" {
+		return e.Print(answer)
+	}
+	p := kmipProducts[o.product]
+	settings, service, timer := p.settings(s), s.service(p), s.timer()
+	if e.Structured() {
+		return e.Print(answer.With("settings", settings).With("service", service).With("timer", timer))
+	}
+	if err := e.Print(answer); err != nil {
+		return err
+	}
+	unit := "/etc/systemd/system/" + s.unit()
+	return e.WriteText(fmt.Sprintf("\n%s:\n\n%s\n%s.service:\n\n%s\n%[3]s.timer:\n\n%[5]s\nThen run: systemctl enable --now %s.timer\n",
+		p.where, settings, unit, service, timer, s.unit()))
+}
