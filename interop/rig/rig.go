@@ -78,6 +78,7 @@ type Cluster struct {
 // Node is one of a cluster's nodes.
 type Node struct {
 	ID, API string // API is host:port
+	KMIP    string // host:port
 	dir     string
 }
 

@@ -31,6 +31,7 @@ product() {
 # What several rows share.
 issuer='vault/issuer/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
+kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/ops/kmip'
 p11='transport/p11/ cmd/internal/commands/ops/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
@@ -87,6 +88,12 @@ product cosign "an image (cosign), a Debian package, a jar and a Windows program
   package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-code sign-deb" tools="cosign" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
   covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
+product kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" \
+  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
+  install="jq python3-pykmip:/usr/lib/python3/dist-packages/kmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
+product kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" only=all \
+  package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
+  unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
 product sops "SOPS keeps secrets in a git repository" \
   package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
 product vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
@@ -100,5 +107,5 @@ product ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts a
   package=interop/vault tests="TestAnsible" pages="vault-api" covers="$transit" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
 product radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" only=all \
-  package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit" \
+  package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"

@@ -21,3 +21,4 @@ tolerations: [{key: vault, operator: Exists}]
 podAnnotations: {example.com/team: security}
 extraVolumes: [{name: backup, persistentVolumeClaim: {claimName: backup}}]
 extraVolumeMounts: [{name: backup, mountPath: /backup}]
+kmip: {enabled: true}
