@@ -190,28 +190,22 @@ func noObject(ref string) error {
 
 // current is the leader's present state, for a caller whom it knows, if this node serves keys.
 func (o *Objects) current(ctx context.Context, c policy.Principal) (*fsm.State, error) {
-	if err := o.keys.seal.Ready(); err != nil {
-		return nil, err
-	}
 	s, err := o.keys.plane.Current(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s, cmp.Or(policy.Identify(s, c), o.keys.seal.MayUse(s))
+	return s, cmp.Or(policy.Identify(s, c), o.keys.seal.Ready(), o.keys.seal.MayUse(s))
 }
 
 // Get returns the key of an object, also of one that a client has destroyed.
 func (o *Objects) Get(ctx context.Context, c policy.Principal, ref string) (fsm.Key, uint64, error) {
 	policy.Note(ctx, fsm.ReadKey)
-	if err := o.keys.seal.Ready(); err != nil {
-		return fsm.Key{}, 0, err
-	}
 	found, err := o.find(ctx, c, ref)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
 	k, index, err := o.keys.plane.Key(ctx, c, found.Name)
-	if err == nil && k.Object == nil {
+	if err = cmp.Or(err, o.keys.seal.Ready()); err == nil && k.Object == nil {
 		return fsm.Key{}, 0, noObject(ref)
 	}
 	return k, index, err
@@ -221,7 +215,7 @@ func (o *Objects) Get(ctx context.Context, c policy.Principal, ref string) (fsm.
 func (o *Objects) Change(
 	ctx context.Context, c policy.Principal, id fsm.RequestID, ref string, command func(fsm.KeyName) fsm.Command,
 ) (fsm.Key, uint64, error) {
-	k, _, err := o.Get(ctx, c, ref)
+	k, err := o.find(ctx, c, ref)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
