@@ -105,6 +105,7 @@ var methods = map[string]pipeline.Method{
 
 	vaultpb.Logins_GetProvider_FullMethodName:    {Cost: pipeline.Lookup, Anonymous: true},
 	vaultpb.Logins_Login_FullMethodName:          {Cost: pipeline.Heavy, Anonymous: true},
+	vaultpb.Logins_RelayLogin_FullMethodName:     {Cost: pipeline.Heavy, Anonymous: true},
 	vaultpb.Logins_ExchangeToken_FullMethodName:  {Cost: pipeline.Heavy, Anonymous: true},
 	vaultpb.Logins_GetSelf_FullMethodName:        {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Logins_EnrolFactor_FullMethodName:    {Cost: pipeline.Heavy},
@@ -115,6 +116,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Issuers_GetIssuer_FullMethodName:          {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Issuers_ListIssuers_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_SetIssuer_FullMethodName:          {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Issuers_CheckIssuer_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_SetTemplate_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_DeleteTemplate_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_RequestCertificate_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},

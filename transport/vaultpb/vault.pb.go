@@ -14376,10 +14376,20 @@ type Provider struct {
 	GroupsClaim   string                 `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
 	Require       []*Label               `protobuf:"bytes,7,rep,name=require,proto3" json:"require,omitempty"` // claims that must have these values
 	// A token with one of these values, or one of factor_acr, proves a second factor at its auth_time; both empty: mfa.
-	FactorAmr     []string `protobuf:"bytes,8,rep,name=factor_amr,json=factorAmr,proto3" json:"factor_amr,omitempty"`
-	FactorAcr     []string `protobuf:"bytes,9,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FactorAmr []string `protobuf:"bytes,8,rep,name=factor_amr,json=factorAmr,proto3" json:"factor_amr,omitempty"`
+	FactorAcr []string `protobuf:"bytes,9,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"`
+	// Clients other than the audience that the azp claim may name. If empty, azp is checked only in tokens with several audiences.
+	AuthorizedParties []string `protobuf:"bytes,10,rep,name=authorized_parties,json=authorizedParties,proto3" json:"authorized_parties,omitempty"`
+	TrustEmail        bool     `protobuf:"varint,11,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`                        // accept an email address as the identity although the token has no email_verified claim
+	RedirectUri       string   `protobuf:"bytes,12,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`                      // loopback address for browser logins of the command line; empty: http://127.0.0.1/callback, on any port
+	JwksUrl           string   `protobuf:"bytes,13,opt,name=jwks_url,json=jwksUrl,proto3" json:"jwks_url,omitempty"`                                  // https URL of the signing keys; empty: discovery names it
+	Jwks              string   `protobuf:"bytes,14,opt,name=jwks,proto3" json:"jwks,omitempty"`                                                       // a fixed JSON Web Key Set; the nodes then fetch no keys
+	ClientSecret      string   `protobuf:"bytes,15,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`                   // stored encrypted, and never returned
+	DiscoveryToken    string   `protobuf:"bytes,16,opt,name=discovery_token,json=discoveryToken,proto3" json:"discovery_token,omitempty"`             // bearer token for discovery and the keys; stored encrypted, and never returned
+	HasClientSecret   bool     `protobuf:"varint,17,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`       // set by the cluster
+	HasDiscoveryToken bool     `protobuf:"varint,18,opt,name=has_discovery_token,json=hasDiscoveryToken,proto3" json:"has_discovery_token,omitempty"` // set by the cluster
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Provider) Reset() {
@@ -14475,6 +14485,69 @@ func (x *Provider) GetFactorAcr() []string {
 	return nil
 }
 
+func (x *Provider) GetAuthorizedParties() []string {
+	if x != nil {
+		return x.AuthorizedParties
+	}
+	return nil
+}
+
+func (x *Provider) GetTrustEmail() bool {
+	if x != nil {
+		return x.TrustEmail
+	}
+	return false
+}
+
+func (x *Provider) GetRedirectUri() string {
+	if x != nil {
+		return x.RedirectUri
+	}
+	return ""
+}
+
+func (x *Provider) GetJwksUrl() string {
+	if x != nil {
+		return x.JwksUrl
+	}
+	return ""
+}
+
+func (x *Provider) GetJwks() string {
+	if x != nil {
+		return x.Jwks
+	}
+	return ""
+}
+
+func (x *Provider) GetClientSecret() string {
+	if x != nil {
+		return x.ClientSecret
+	}
+	return ""
+}
+
+func (x *Provider) GetDiscoveryToken() string {
+	if x != nil {
+		return x.DiscoveryToken
+	}
+	return ""
+}
+
+func (x *Provider) GetHasClientSecret() bool {
+	if x != nil {
+		return x.HasClientSecret
+	}
+	return false
+}
+
+func (x *Provider) GetHasDiscoveryToken() bool {
+	if x != nil {
+		return x.HasDiscoveryToken
+	}
+	return false
+}
+
 type GetProviderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the only one
@@ -14528,6 +14601,8 @@ type GetProviderReply struct {
 	FactorAcr     []string               `protobuf:"bytes,5,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"` // values to request when a second factor is needed
 	Certificates  [][]byte               `protobuf:"bytes,6,rep,name=certificates,proto3" json:"certificates,omitempty"`            // DER certificates that verify the provider's server; empty: the system's trust store
 	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
+	Relay         bool                   `protobuf:"varint,8,opt,name=relay,proto3" json:"relay,omitempty"`                               // the client has a secret: call RelayLogin instead of the provider's token and device endpoints
+	RedirectUri   string                 `protobuf:"bytes,9,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"` // as in Provider
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14611,6 +14686,134 @@ func (x *GetProviderReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *GetProviderReply) GetRelay() bool {
+	if x != nil {
+		return x.Relay
+	}
+	return false
+}
+
+func (x *GetProviderReply) GetRedirectUri() string {
+	if x != nil {
+		return x.RedirectUri
+	}
+	return ""
+}
+
+type RelayLoginRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"` // empty: the only one
+	// The request's parameters, as application/x-www-form-urlencoded. With a grant_type, it goes to the token endpoint, and must redeem
+	// an authorization code with PKCE or a device code. Without one, it is a device authorization request (RFC 8628).
+	Form          string `protobuf:"bytes,2,opt,name=form,proto3" json:"form,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayLoginRequest) Reset() {
+	*x = RelayLoginRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayLoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayLoginRequest) ProtoMessage() {}
+
+func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
+func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+}
+
+func (x *RelayLoginRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RelayLoginRequest) GetForm() string {
+	if x != nil {
+		return x.Form
+	}
+	return ""
+}
+
+type RelayLoginReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answer        string                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`    // the provider's JSON object, without access and refresh tokens
+	Refused       bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // the answer is an error response (RFC 6749, section 5.2)
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayLoginReply) Reset() {
+	*x = RelayLoginReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayLoginReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayLoginReply) ProtoMessage() {}
+
+func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
+func (*RelayLoginReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+}
+
+func (x *RelayLoginReply) GetAnswer() string {
+	if x != nil {
+		return x.Answer
+	}
+	return ""
+}
+
+func (x *RelayLoginReply) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *RelayLoginReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type GetSelfRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -14619,7 +14822,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14631,7 +14834,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14644,7 +14847,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 type GetSelfReply struct {
@@ -14666,7 +14869,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14678,7 +14881,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14691,7 +14894,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -14777,7 +14980,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14789,7 +14992,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14802,7 +15005,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -14844,7 +15047,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14856,7 +15059,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14869,7 +15072,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -14904,7 +15107,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14916,7 +15119,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14929,7 +15132,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -14963,7 +15166,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14975,7 +15178,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14988,7 +15191,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -15010,13 +15213,14 @@ type LoginReply struct {
 	Session       *Token                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // set only if the node generated the secret
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // groups that the session omits, or why the identity lacks the permissions that the caller may expect
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15028,7 +15232,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15041,7 +15245,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -15065,6 +15269,13 @@ func (x *LoginReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *LoginReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type EnrolFactorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -15073,7 +15284,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15085,7 +15296,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15098,7 +15309,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 type EnrolFactorReply struct {
@@ -15111,7 +15322,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15123,7 +15334,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15136,7 +15347,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -15163,7 +15374,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15175,7 +15386,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15188,7 +15399,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -15215,7 +15426,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15227,7 +15438,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15240,7 +15451,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -15268,7 +15479,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15280,7 +15491,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15293,7 +15504,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -15331,7 +15542,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15343,7 +15554,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15356,7 +15567,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -15414,7 +15625,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15426,7 +15637,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15439,7 +15650,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -15482,7 +15693,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15494,7 +15705,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15507,7 +15718,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -15546,7 +15757,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15558,7 +15769,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15571,7 +15782,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -15635,7 +15846,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15647,7 +15858,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15660,7 +15871,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -15712,7 +15923,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15724,7 +15935,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15737,7 +15948,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -15842,7 +16053,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15854,7 +16065,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15867,7 +16078,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -15904,7 +16115,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15916,7 +16127,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15929,7 +16140,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -15978,7 +16189,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15990,7 +16201,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16003,7 +16214,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -16046,7 +16257,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16058,7 +16269,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16071,7 +16282,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -16160,7 +16371,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16172,7 +16383,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16185,7 +16396,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -16234,7 +16445,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16246,7 +16457,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16259,7 +16470,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -16321,7 +16532,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16333,7 +16544,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16346,7 +16557,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *Use) GetNode() string {
@@ -16550,7 +16761,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16562,7 +16773,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16575,7 +16786,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 type TreeHeadsReply struct {
@@ -16588,7 +16799,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16600,7 +16811,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16613,7 +16824,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -16644,7 +16855,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16656,7 +16867,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16669,7 +16880,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -16723,7 +16934,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16735,7 +16946,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16748,7 +16959,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -16775,7 +16986,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16787,7 +16998,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16800,7 +17011,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -16871,7 +17082,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16883,7 +17094,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16896,7 +17107,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -16942,7 +17153,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16954,7 +17165,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16967,7 +17178,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -17016,7 +17227,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17028,7 +17239,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17041,7 +17252,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -17076,7 +17287,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17088,7 +17299,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17101,7 +17312,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -17136,7 +17347,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17148,7 +17359,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17161,7 +17372,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -17197,13 +17408,14 @@ type Issuer struct {
 	Warnings          []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`                                             // warnings about the issuing version, and about compromised versions that are not revoked
 	TrustingRules     []string               `protobuf:"bytes,9,rep,name=trusting_rules,json=trustingRules,proto3" json:"trusting_rules,omitempty"`              // trust rules of this cluster that admit clients of one of its versions; omitted from lists
 	TrustingProviders []string               `protobuf:"bytes,10,rep,name=trusting_providers,json=trustingProviders,proto3" json:"trusting_providers,omitempty"` // providers whose servers this cluster verifies with one of its versions; omitted from lists
+	Imported          bool                   `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                                           // a version of the key was imported, so a copy outside the cluster can issue without a record
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17215,7 +17427,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17228,7 +17440,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *Issuer) GetName() string {
@@ -17301,6 +17513,13 @@ func (x *Issuer) GetTrustingProviders() []string {
 	return nil
 }
 
+func (x *Issuer) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 type IssuerCertificate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -17314,13 +17533,14 @@ type IssuerCertificate struct {
 	Usages        []string `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
 	PathLength    *uint32  `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: unlimited
 	Warning       string   `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // human-readable: the most serious problem with this version or its chain; empty: no problem
+	Imported      bool     `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                            // this version of the key was imported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17332,7 +17552,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17345,7 +17565,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -17418,16 +17638,23 @@ func (x *IssuerCertificate) GetWarning() string {
 	return ""
 }
 
+func (x *IssuerCertificate) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 // Template defines what may be issued. To allow its use, grant key.issue with the context template=NAME.
 type Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Patterns of allowed names. For x509: dns:*.example.com, dns:**.example.com, ip:10.0.0.0/8, email:{user}@example.com,
 	// uri:spiffe://example.com/ns/*, cn:Example *. For ssh: user:{user}, or host:*.example.com and ip:10.0.0.0/8. For jwt: sub:{user} and
-	// aud:https://api.example.com.
+	// aud:https://api.example.com. An x509 template can have a pattern for each kind of name in IssueX509Request.
 	Names     []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	Usages    []string `protobuf:"bytes,3,rep,name=usages,proto3" json:"usages,omitempty"`        // for x509: server, client, code, email; for ssh: extensions, such as permit-pty
-	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes (O, OU, C, ST, L); for ssh: critical options; for jwt: claims
+	Fixed     []*Label `protobuf:"bytes,4,rep,name=fixed,proto3" json:"fixed,omitempty"`          // for x509: subject attributes, such as O, which may repeat; for ssh: critical options; for jwt: claims
 	Policies  []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`    // for x509: object identifiers of certificate policies
 	Wildcards bool     `protobuf:"varint,6,opt,name=wildcards,proto3" json:"wildcards,omitempty"` // allows wildcard certificates, such as *.example.com
 	// Default lifetime; absent: 30 days for x509, 8 hours for ssh, 15 minutes for jwt, or max_life if that is shorter.
@@ -17440,7 +17667,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17452,7 +17679,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17465,7 +17692,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *Template) GetName() string {
@@ -17550,7 +17777,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17562,7 +17789,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17575,7 +17802,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *Issued) GetSerial() string {
@@ -17657,7 +17884,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17669,7 +17896,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17682,7 +17909,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -17702,7 +17929,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17714,7 +17941,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17727,7 +17954,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -17754,7 +17981,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17766,7 +17993,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17779,7 +18006,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -17807,7 +18034,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17819,7 +18046,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17832,7 +18059,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -17856,6 +18083,135 @@ func (x *ListIssuersReply) GetIndex() uint64 {
 	return 0
 }
 
+type CheckIssuerRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // name of the planned key
+	Issues string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"` // x509, ssh or jwt
+	Class  string                 `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`   // empty: standard
+	Url    string                 `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`       // as in SetIssuerRequest; empty: not published
+	// The planned call of IssueAuthority; its key and csr are ignored. Without a name, it stands for a call of RequestCertificate.
+	Certificate   *IssueAuthorityRequest `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Chain         string                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"` // instead of certificate, for a key that will be imported: its chain, as in SetIssuerRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerRequest) Reset() {
+	*x = CheckIssuerRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerRequest) ProtoMessage() {}
+
+func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
+func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+}
+
+func (x *CheckIssuerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetIssues() string {
+	if x != nil {
+		return x.Issues
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *CheckIssuerRequest) GetCertificate() *IssueAuthorityRequest {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *CheckIssuerRequest) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+type CheckIssuerReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckIssuerReply) Reset() {
+	*x = CheckIssuerReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckIssuerReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckIssuerReply) ProtoMessage() {}
+
+func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
+func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+}
+
+func (x *CheckIssuerReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type SetIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -17868,7 +18224,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17880,7 +18236,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17893,7 +18249,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -17935,7 +18291,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17947,7 +18303,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17960,7 +18316,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -17995,7 +18351,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18007,7 +18363,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18020,7 +18376,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -18047,14 +18403,14 @@ func (x *DeleteTemplateRequest) GetTemplate() string {
 type RequestCertificateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and any of O, OU, C, ST, L
+	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and attributes such as O, OU, C and DC, which may repeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18066,7 +18422,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18079,7 +18435,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -18106,7 +18462,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18118,7 +18474,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18131,7 +18487,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -18154,7 +18510,7 @@ type IssueAuthorityRequest struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                // name of the issuer that signs
 	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                  // the issuer whose primary version is certified; equal to name for a root CA; set either this or csr
 	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`                                  // PEM request of an external CA
-	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and any of O, OU, C, ST, L; empty: the subject of the csr
+	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and attributes such as O, OU, C and DC, which may repeat; empty: the subject of the csr
 	Life          *durationpb.Duration   `protobuf:"bytes,6,opt,name=life,proto3" json:"life,omitempty"`                                // absent: 10 years for a root CA, otherwise 3 years
 	PathLength    uint32                 `protobuf:"varint,7,opt,name=path_length,json=pathLength,proto3" json:"path_length,omitempty"` // maximum number of CA levels below it
 	Permitted     []string               `protobuf:"bytes,8,rep,name=permitted,proto3" json:"permitted,omitempty"`                      // name constraints (RFC 5280 §4.2.1.10): dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com
@@ -18168,7 +18524,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18180,7 +18536,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18193,7 +18549,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -18281,22 +18637,23 @@ func (x *IssueAuthorityRequest) GetUris() []string {
 }
 
 type IssueX509Request struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
-	Template      string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
-	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`          // PEM (PKCS #10); only its public key and names are used; set either this or key
-	Key           string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`          // a key of the cluster, whose primary version is certified
-	Names         []string               `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`      // dns:www.example.com, ip:10.1.2.3, email:…, uri:…, cn:…; empty: those of the csr
-	Life          *durationpb.Duration   `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
-	Shorten       bool                   `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // name of the issuer
+	Template  string                 `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
+	Csr       string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"` // PEM (PKCS #10); only its public key and names are used; set either this or key
+	Key       string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"` // a key of the cluster, whose primary version is certified
+	// dns:www.example.com, ip:10.1.2.3, email:…, uri:…, upn:…, cn:…, subject:O=…, dn:…, rid:…, other:OID;UTF8:…; empty: those of the csr
+	Names         []string             `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`
+	Life          *durationpb.Duration `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`        // absent: the template's default
+	Shorten       bool                 `protobuf:"varint,8,opt,name=shorten,proto3" json:"shorten,omitempty"` // shorten a lifetime that is too long instead of refusing the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18308,7 +18665,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18321,7 +18678,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -18394,7 +18751,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18406,7 +18763,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18419,7 +18776,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -18477,7 +18834,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18489,7 +18846,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18502,7 +18859,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -18555,7 +18912,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18567,7 +18924,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18580,7 +18937,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -18645,7 +19002,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18657,7 +19014,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18670,7 +19027,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -18718,7 +19075,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18730,7 +19087,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18743,7 +19100,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -18774,7 +19131,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18786,7 +19143,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18799,7 +19156,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -18855,7 +19212,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18867,7 +19224,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18880,7 +19237,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -18905,20 +19262,23 @@ func (x *ListIssuedReply) GetIndex() uint64 {
 }
 
 type RevokeIssuedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Serial        string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
-	Certificate   string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
-	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RequestId   string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Serial      string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`           // set either this or certificate
+	Certificate string                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // as in IssuedReply; this also works for a certificate that was lost in a restore
+	Cause       string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`             // RFC 5280 §5.3.1: unspecified (if empty), key-compromise, ca-compromise, affiliation-changed, superseded, cessation-of-operation, privilege-withdrawn
+	Reason      string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`           // recorded in the lifecycle log
+	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
+	// is accepted, and stays on the CRL until the CA's certificate expires.
+	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18930,7 +19290,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18943,7 +19303,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -18988,6 +19348,13 @@ func (x *RevokeIssuedRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeIssuedRequest) GetImportedVersion() uint32 {
+	if x != nil {
+		return x.ImportedVersion
+	}
+	return 0
+}
+
 type GetPublishedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -19001,7 +19368,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19013,7 +19380,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19026,7 +19393,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -19061,7 +19428,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19073,7 +19440,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19086,7 +19453,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -19125,7 +19492,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19137,7 +19504,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19150,7 +19517,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *Custodian) GetName() string {
@@ -19206,7 +19573,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19218,7 +19585,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19231,7 +19598,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *RosterNode) GetId() string {
@@ -19265,7 +19632,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19277,7 +19644,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19290,7 +19657,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -19326,7 +19693,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19338,7 +19705,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19351,7 +19718,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -19446,7 +19813,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19458,7 +19825,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19471,7 +19838,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -19536,7 +19903,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19548,7 +19915,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19561,7 +19928,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -19611,7 +19978,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19623,7 +19990,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19636,7 +20003,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -19677,7 +20044,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19689,7 +20056,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19702,7 +20069,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -19738,7 +20105,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19750,7 +20117,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19763,7 +20130,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -19832,7 +20199,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19844,7 +20211,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19857,7 +20224,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -19884,7 +20251,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19896,7 +20263,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19909,7 +20276,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -19938,7 +20305,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19950,7 +20317,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19963,7 +20330,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -20006,7 +20373,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20018,7 +20385,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20031,7 +20398,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -20068,7 +20435,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20080,7 +20447,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20093,7 +20460,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -20145,7 +20512,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20157,7 +20524,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20170,7 +20537,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -20227,7 +20594,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20239,7 +20606,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20252,7 +20619,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -20295,7 +20662,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20307,7 +20674,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20320,7 +20687,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -20363,7 +20730,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20375,7 +20742,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20388,7 +20755,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -20429,7 +20796,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20441,7 +20808,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20454,7 +20821,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -20483,7 +20850,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20495,7 +20862,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20508,7 +20875,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -20550,7 +20917,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20562,7 +20929,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20575,7 +20942,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -20613,7 +20980,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20625,7 +20992,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20638,7 +21005,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -20694,7 +21061,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20706,7 +21073,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20719,7 +21086,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -20755,7 +21122,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20767,7 +21134,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20780,7 +21147,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -20823,7 +21190,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20835,7 +21202,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20848,7 +21215,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -20892,7 +21259,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20904,7 +21271,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20917,7 +21284,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -20967,7 +21334,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20979,7 +21346,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20992,7 +21359,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -21036,7 +21403,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21048,7 +21415,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21061,7 +21428,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -21109,7 +21476,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21121,7 +21488,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21134,7 +21501,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -21160,7 +21527,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21172,7 +21539,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21185,7 +21552,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -21205,7 +21572,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21217,7 +21584,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21230,7 +21597,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -21257,7 +21624,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21269,7 +21636,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21282,7 +21649,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -21326,7 +21693,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21338,7 +21705,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21351,7 +21718,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *Ceremony) GetId() string {
@@ -21500,7 +21867,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21512,7 +21879,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21525,7 +21892,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -21575,7 +21942,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21587,7 +21954,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21600,7 +21967,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -21645,7 +22012,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21657,7 +22024,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21670,7 +22037,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -21725,7 +22092,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21737,7 +22104,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21750,7 +22117,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -21780,7 +22147,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21792,7 +22159,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21805,7 +22172,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -21851,7 +22218,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21863,7 +22230,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21876,7 +22243,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 type GetRostersReply struct {
@@ -21893,7 +22260,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21905,7 +22272,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21918,7 +22285,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -21965,7 +22332,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21977,7 +22344,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21990,7 +22357,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -22010,7 +22377,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22022,7 +22389,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22035,7 +22402,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -22067,7 +22434,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22079,7 +22446,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22092,7 +22459,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *NodeView) GetNode() string {
@@ -22147,7 +22514,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22159,7 +22526,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22172,7 +22539,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -22203,7 +22570,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22215,7 +22582,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22228,7 +22595,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -23618,7 +23985,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\tR\x04keys\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb7\x02\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x83\x05\n" +
 	"\bProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x16\n" +
@@ -23630,9 +23997,20 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"factor_amr\x18\b \x03(\tR\tfactorAmr\x12\x1d\n" +
 	"\n" +
-	"factor_acr\x18\t \x03(\tR\tfactorAcr\"(\n" +
+	"factor_acr\x18\t \x03(\tR\tfactorAcr\x12-\n" +
+	"\x12authorized_parties\x18\n" +
+	" \x03(\tR\x11authorizedParties\x12\x1f\n" +
+	"\vtrust_email\x18\v \x01(\bR\n" +
+	"trustEmail\x12!\n" +
+	"\fredirect_uri\x18\f \x01(\tR\vredirectUri\x12\x19\n" +
+	"\bjwks_url\x18\r \x01(\tR\ajwksUrl\x12\x12\n" +
+	"\x04jwks\x18\x0e \x01(\tR\x04jwks\x12#\n" +
+	"\rclient_secret\x18\x0f \x01(\tR\fclientSecret\x12'\n" +
+	"\x0fdiscovery_token\x18\x10 \x01(\tR\x0ediscoveryToken\x12*\n" +
+	"\x11has_client_secret\x18\x11 \x01(\bR\x0fhasClientSecret\x12.\n" +
+	"\x13has_discovery_token\x18\x12 \x01(\bR\x11hasDiscoveryToken\"(\n" +
 	"\x12GetProviderRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xcc\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x85\x02\n" +
 	"\x10GetProviderReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x1b\n" +
@@ -23641,7 +24019,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"factor_acr\x18\x05 \x03(\tR\tfactorAcr\x12\"\n" +
 	"\fcertificates\x18\x06 \x03(\fR\fcertificates\x12\x14\n" +
-	"\x05index\x18\a \x01(\x04R\x05index\"\x10\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\x12\x14\n" +
+	"\x05relay\x18\b \x01(\bR\x05relay\x12!\n" +
+	"\fredirect_uri\x18\t \x01(\tR\vredirectUri\"C\n" +
+	"\x11RelayLoginRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x12\n" +
+	"\x04form\x18\x02 \x01(\tR\x04form\"Y\n" +
+	"\x0fRelayLoginReply\x12\x16\n" +
+	"\x06answer\x18\x01 \x01(\tR\x06answer\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eGetSelfRequest\"\xa3\x03\n" +
 	"\fGetSelfReply\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x129\n" +
@@ -23675,12 +24062,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rsecret_sha256\x18\x03 \x01(\fR\fsecretSha256\"@\n" +
 	"\x14ExchangeTokenRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"l\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x01\n" +
 	"\n" +
 	"LoginReply\x122\n" +
 	"\asession\x18\x01 \x01(\v2\x18.conclave.vault.v1.TokenR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x14\n" +
 	"\x12EnrolFactorRequest\":\n" +
 	"\x10EnrolFactorReply\x12\x10\n" +
 	"\x03uri\x18\x01 \x01(\tR\x03uri\x12\x14\n" +
@@ -23863,7 +24251,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x90\x03\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xac\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -23875,7 +24263,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bwarnings\x18\b \x03(\tR\bwarnings\x12%\n" +
 	"\x0etrusting_rules\x18\t \x03(\tR\rtrustingRules\x12-\n" +
 	"\x12trusting_providers\x18\n" +
-	" \x03(\tR\x11trustingProviders\"\xd0\x02\n" +
+	" \x03(\tR\x11trustingProviders\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimported\"\xec\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -23888,7 +24277,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vpath_length\x18\t \x01(\rH\x00R\n" +
 	"pathLength\x88\x01\x01\x12\x18\n" +
 	"\awarning\x18\n" +
-	" \x01(\tR\awarningB\x0e\n" +
+	" \x01(\tR\awarning\x12\x1a\n" +
+	"\bimported\x18A \x01(\bR\bimportedB\x0e\n" +
 	"\f_path_length\"\xb7\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -23925,7 +24315,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10ListIssuersReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuerR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"z\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x01\n" +
+	"\x12CheckIssuerRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\tR\x05class\x12\x10\n" +
+	"\x03url\x18\x04 \x01(\tR\x03url\x12J\n" +
+	"\vcertificate\x18\x05 \x01(\v2(.conclave.vault.v1.IssueAuthorityRequestR\vcertificate\x12\x14\n" +
+	"\x05chain\x18\x06 \x01(\tR\x05chain\"(\n" +
+	"\x10CheckIssuerReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"z\n" +
 	"\x10SetIssuerRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -24021,7 +24420,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListIssuedReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuedR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xb0\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xdb\x01\n" +
 	"\x13RevokeIssuedRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -24029,7 +24428,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x14\n" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"S\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12)\n" +
+	"\x10imported_version\x18A \x01(\rR\x0fimportedVersion\"S\n" +
 	"\x13GetPublishedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
@@ -24445,20 +24845,23 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0eExecuteRequest\x12(.conclave.vault.v1.ExecuteRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/requests/{id}:execute\x12p\n" +
 	"\rStartLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/lockdowns\x12t\n" +
 	"\fLiftLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/lockdowns:lift\x12z\n" +
-	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xb9\a\n" +
+	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xb1\b\n" +
 	"\x06Logins\x12s\n" +
 	"\vGetProvider\x12%.conclave.vault.v1.GetProviderRequest\x1a#.conclave.vault.v1.GetProviderReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/provider\x12a\n" +
-	"\x05Login\x12\x1f.conclave.vault.v1.LoginRequest\x1a\x1d.conclave.vault.v1.LoginReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/login\x12z\n" +
+	"\x05Login\x12\x1f.conclave.vault.v1.LoginRequest\x1a\x1d.conclave.vault.v1.LoginReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/login\x12v\n" +
+	"\n" +
+	"RelayLogin\x12$.conclave.vault.v1.RelayLoginRequest\x1a\".conclave.vault.v1.RelayLoginReply\"\x1e\x82\xd3\xe4\x93\x02\x18:\x01*\"\x13/api/v1/login:relay\x12z\n" +
 	"\rExchangeToken\x12'.conclave.vault.v1.ExchangeTokenRequest\x1a\x1d.conclave.vault.v1.LoginReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/login:exchange\x12c\n" +
 	"\aGetSelf\x12!.conclave.vault.v1.GetSelfRequest\x1a\x1f.conclave.vault.v1.GetSelfReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/self\x12z\n" +
 	"\vEnrolFactor\x12%.conclave.vault.v1.EnrolFactorRequest\x1a#.conclave.vault.v1.EnrolFactorReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:enrol\x12\x83\x01\n" +
 	"\x0eAddSecurityKey\x12(.conclave.vault.v1.AddSecurityKeyRequest\x1a\x1d.conclave.vault.v1.OrderReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/factor:addSecurityKey\x12~\n" +
 	"\fVerifyFactor\x12&.conclave.vault.v1.VerifyFactorRequest\x1a$.conclave.vault.v1.VerifyFactorReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/factor:verify\x12t\n" +
-	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xd4\x0e\n" +
+	"\vResetFactor\x12%.conclave.vault.v1.ResetFactorRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/factor:reset2\xdc\x0f\n" +
 	"\aIssuers\x12s\n" +
 	"\tGetIssuer\x12#.conclave.vault.v1.GetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/issuers/{name=**}\x12r\n" +
 	"\vListIssuers\x12%.conclave.vault.v1.ListIssuersRequest\x1a#.conclave.vault.v1.ListIssuersReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/issuers\x12z\n" +
-	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x86\x01\n" +
+	"\tSetIssuer\x12#.conclave.vault.v1.SetIssuerRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/issuers/{name=**}:set\x12\x85\x01\n" +
+	"\vCheckIssuer\x12%.conclave.vault.v1.CheckIssuerRequest\x1a#.conclave.vault.v1.CheckIssuerReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/issuers/{name=**}:check\x12\x86\x01\n" +
 	"\vSetTemplate\x12%.conclave.vault.v1.SetTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"0\x82\xd3\xe4\x93\x02*:\x01*\"%/api/v1/issuers/{name=**}:setTemplate\x12\x8f\x01\n" +
 	"\x0eDeleteTemplate\x12(.conclave.vault.v1.DeleteTemplateRequest\x1a\x1e.conclave.vault.v1.IssuerReply\"3\x82\xd3\xe4\x93\x02-:\x01*\"(/api/v1/issuers/{name=**}:deleteTemplate\x12\x9c\x01\n" +
 	"\x12RequestCertificate\x12,.conclave.vault.v1.RequestCertificateRequest\x1a*.conclave.vault.v1.RequestCertificateReply\",\x82\xd3\xe4\x93\x02&:\x01*\"!/api/v1/issuers/{name=**}:request\x12\x8f\x01\n" +
@@ -24520,7 +24923,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 291)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 295)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                    // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                   // 1: conclave.vault.v1.NodeAction
@@ -24704,212 +25107,216 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*Provider)(nil),                  // 179: conclave.vault.v1.Provider
 	(*GetProviderRequest)(nil),        // 180: conclave.vault.v1.GetProviderRequest
 	(*GetProviderReply)(nil),          // 181: conclave.vault.v1.GetProviderReply
-	(*GetSelfRequest)(nil),            // 182: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),              // 183: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),               // 184: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),     // 185: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),              // 186: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),      // 187: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                // 188: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),        // 189: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),          // 190: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),       // 191: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),         // 192: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),        // 193: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),              // 194: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                // 195: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                  // 196: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),         // 197: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                 // 198: conclave.vault.v1.EventList
-	(*Event)(nil),                     // 199: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),        // 200: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),          // 201: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                    // 202: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),           // 203: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),             // 204: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),            // 205: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                       // 206: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),          // 207: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),            // 208: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                  // 209: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),      // 210: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),           // 211: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),           // 212: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),             // 213: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),        // 214: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),          // 215: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),              // 216: conclave.vault.v1.ProvenRecord
-	(*Issuer)(nil),                    // 217: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),         // 218: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                  // 219: conclave.vault.v1.Template
-	(*Issued)(nil),                    // 220: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),          // 221: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),               // 222: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),        // 223: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),          // 224: conclave.vault.v1.ListIssuersReply
-	(*SetIssuerRequest)(nil),          // 225: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),        // 226: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),     // 227: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil), // 228: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),   // 229: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),     // 230: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),          // 231: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),           // 232: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),           // 233: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),             // 234: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),               // 235: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),          // 236: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),         // 237: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),           // 238: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),       // 239: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),       // 240: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),         // 241: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                 // 242: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                // 243: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),           // 244: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                    // 245: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),        // 246: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),            // 247: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),       // 248: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),         // 249: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                  // 250: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),         // 251: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),           // 252: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),              // 253: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),            // 254: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),       // 255: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),      // 256: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),      // 257: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),   // 258: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),        // 259: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),           // 260: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),        // 261: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),          // 262: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),               // 263: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),      // 264: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),        // 265: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),         // 266: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),   // 267: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),    // 268: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),               // 269: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),        // 270: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),     // 271: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),       // 272: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),             // 273: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                  // 274: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),              // 275: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),         // 276: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                      // 277: conclave.vault.v1.Deal
-	(*SealedShare)(nil),               // 278: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),              // 279: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),         // 280: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),           // 281: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),           // 282: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),             // 283: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                  // 284: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                // 285: conclave.vault.v1.ViewMember
-	(*Master)(nil),                    // 286: conclave.vault.v1.Master
-	nil,                               // 287: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                               // 288: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                               // 289: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                               // 290: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                               // 291: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                               // 292: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),     // 293: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 294: google.protobuf.Duration
+	(*RelayLoginRequest)(nil),         // 182: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),           // 183: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),            // 184: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),              // 185: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),               // 186: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),     // 187: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),              // 188: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),      // 189: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                // 190: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),        // 191: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),          // 192: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),       // 193: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),         // 194: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),        // 195: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),              // 196: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                // 197: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                  // 198: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),         // 199: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                 // 200: conclave.vault.v1.EventList
+	(*Event)(nil),                     // 201: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),        // 202: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),          // 203: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                    // 204: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),           // 205: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),             // 206: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),            // 207: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                       // 208: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),          // 209: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),            // 210: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                  // 211: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),      // 212: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),           // 213: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),           // 214: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),             // 215: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),        // 216: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),          // 217: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),              // 218: conclave.vault.v1.ProvenRecord
+	(*Issuer)(nil),                    // 219: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),         // 220: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                  // 221: conclave.vault.v1.Template
+	(*Issued)(nil),                    // 222: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),          // 223: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),               // 224: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),        // 225: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),          // 226: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),        // 227: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),          // 228: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),          // 229: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),        // 230: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),     // 231: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil), // 232: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),   // 233: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),     // 234: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),          // 235: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),           // 236: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),           // 237: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),             // 238: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),               // 239: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),          // 240: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),         // 241: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),           // 242: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),       // 243: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),       // 244: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),         // 245: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                 // 246: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                // 247: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),           // 248: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                    // 249: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),        // 250: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),            // 251: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),       // 252: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),         // 253: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                  // 254: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),         // 255: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),           // 256: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),              // 257: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),            // 258: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),       // 259: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),      // 260: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),      // 261: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),   // 262: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),        // 263: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),           // 264: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),        // 265: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),          // 266: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),               // 267: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),      // 268: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),        // 269: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),         // 270: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),   // 271: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),    // 272: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),               // 273: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),        // 274: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),     // 275: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),       // 276: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),             // 277: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                  // 278: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),              // 279: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),         // 280: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                      // 281: conclave.vault.v1.Deal
+	(*SealedShare)(nil),               // 282: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),              // 283: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),         // 284: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),           // 285: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),           // 286: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),             // 287: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                  // 288: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                // 289: conclave.vault.v1.ViewMember
+	(*Master)(nil),                    // 290: conclave.vault.v1.Master
+	nil,                               // 291: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                               // 292: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                               // 293: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                               // 294: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                               // 295: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                               // 296: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),     // 297: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 298: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	293, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	297, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	294, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	293, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	298, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	297, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	294, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	298, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	38,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	293, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	293, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	293, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	293, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	297, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	297, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	297, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
 	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	293, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	297, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	38,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	293, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	293, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	297, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	297, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	293, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	294, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	294, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	297, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	298, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	298, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	293, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	294, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	297, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	298, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	293, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	294, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	297, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	298, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	50,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	38,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
 	38,  // 44: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	37,  // 45: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 46: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	293, // 47: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	297, // 47: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	39,  // 48: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	61,  // 49: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	33,  // 50: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	41,  // 51: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	293, // 52: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	294, // 53: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	293, // 54: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	297, // 52: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	298, // 53: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	297, // 54: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	16,  // 55: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	293, // 56: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	293, // 57: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	293, // 58: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	293, // 59: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	293, // 60: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	293, // 61: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	293, // 62: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 63: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	293, // 64: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	297, // 56: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	297, // 57: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	297, // 58: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	297, // 59: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	297, // 60: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	297, // 61: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	297, // 62: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	297, // 63: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	297, // 64: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	46,  // 65: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	293, // 66: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	293, // 67: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	293, // 68: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	293, // 69: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	294, // 70: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	297, // 66: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	297, // 67: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	297, // 68: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	297, // 69: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	298, // 70: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	40,  // 71: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	42,  // 72: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	293, // 73: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	293, // 74: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	297, // 73: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	297, // 74: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	40,  // 75: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	293, // 76: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	293, // 77: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	297, // 76: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	297, // 77: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	47,  // 78: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	293, // 79: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	294, // 80: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	294, // 81: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	294, // 82: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	297, // 79: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	298, // 80: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	298, // 81: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	298, // 82: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	49,  // 83: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	294, // 84: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	298, // 84: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	50,  // 85: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	294, // 86: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	293, // 87: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	294, // 88: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	294, // 89: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	294, // 90: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	298, // 86: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	297, // 87: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	298, // 88: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	298, // 89: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	298, // 90: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	48,  // 91: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	48,  // 92: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	48,  // 93: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -24918,7 +25325,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	60,  // 96: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	60,  // 97: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	62,  // 98: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	293, // 99: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	297, // 99: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	67,  // 100: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	68,  // 101: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	70,  // 102: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -24944,468 +25351,473 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	87,  // 122: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	89,  // 123: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	91,  // 124: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	287, // 125: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	288, // 126: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	291, // 125: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	292, // 126: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	77,  // 127: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	289, // 128: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	293, // 128: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	77,  // 129: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	290, // 130: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	294, // 130: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	77,  // 131: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	291, // 132: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	295, // 132: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	77,  // 133: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	95,  // 134: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	293, // 135: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	293, // 136: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	250, // 137: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	254, // 138: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	297, // 135: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	297, // 136: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	254, // 137: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	258, // 138: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	62,  // 139: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	94,  // 140: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	293, // 141: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	297, // 141: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	96,  // 142: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	294, // 143: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	293, // 144: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	293, // 145: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	294, // 146: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	293, // 147: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	293, // 148: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	298, // 143: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	297, // 144: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	297, // 145: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	298, // 146: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	297, // 147: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	297, // 148: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	103, // 149: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	293, // 150: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	297, // 150: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	105, // 151: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	104, // 152: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	294, // 153: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	293, // 154: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	294, // 155: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	298, // 153: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	297, // 154: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	298, // 155: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	123, // 156: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	293, // 157: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	297, // 157: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	123, // 158: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	294, // 159: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	294, // 160: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	298, // 159: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	298, // 160: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	122, // 161: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	122, // 162: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	293, // 163: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	293, // 164: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	293, // 165: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	294, // 166: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	293, // 167: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	293, // 168: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	293, // 169: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	294, // 170: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	297, // 163: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	297, // 164: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	297, // 165: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	298, // 166: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	297, // 167: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	297, // 168: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	297, // 169: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	298, // 170: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	125, // 171: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	179, // 172: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	293, // 173: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	297, // 173: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	124, // 174: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	124, // 175: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 176: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 177: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	294, // 178: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	293, // 179: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	293, // 180: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	293, // 181: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	298, // 178: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	297, // 179: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	297, // 180: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	297, // 181: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	136, // 182: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	136, // 183: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	293, // 184: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	297, // 184: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	136, // 185: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	140, // 186: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	294, // 187: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	298, // 187: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	147, // 188: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	293, // 189: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	292, // 190: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	297, // 189: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	296, // 190: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	152, // 191: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	293, // 192: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	297, // 192: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	137, // 193: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	56,  // 194: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	32,  // 195: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	161, // 196: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	50,  // 197: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	205, // 198: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	293, // 199: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	207, // 198: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	297, // 199: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	157, // 200: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	161, // 201: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	205, // 202: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	207, // 202: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	152, // 203: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	160, // 204: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	293, // 205: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	297, // 205: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	50,  // 206: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	165, // 207: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	170, // 208: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	170, // 209: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	293, // 210: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	297, // 210: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	171, // 211: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	172, // 212: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	293, // 213: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	293, // 214: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	297, // 213: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	297, // 214: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	178, // 215: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	293, // 216: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	297, // 216: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 217: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	293, // 218: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	297, // 218: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	122, // 219: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	184, // 220: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	293, // 221: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	293, // 222: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	186, // 220: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	297, // 221: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	297, // 222: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	122, // 223: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	293, // 224: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	199, // 225: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	196, // 226: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	293, // 227: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	293, // 228: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	199, // 229: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	196, // 230: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	293, // 231: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	202, // 232: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	293, // 233: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	293, // 234: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	206, // 235: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	205, // 236: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	293, // 237: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	293, // 238: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	209, // 239: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	196, // 240: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	196, // 241: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	211, // 242: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	216, // 243: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	211, // 244: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	216, // 245: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	218, // 246: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	219, // 247: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	293, // 248: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	293, // 249: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	297, // 224: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	201, // 225: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	198, // 226: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	297, // 227: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	297, // 228: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	201, // 229: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	198, // 230: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	297, // 231: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	204, // 232: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	297, // 233: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	297, // 234: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	208, // 235: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	207, // 236: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	297, // 237: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	297, // 238: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	211, // 239: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	198, // 240: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	198, // 241: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	213, // 242: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	218, // 243: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	213, // 244: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	218, // 245: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	220, // 246: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	221, // 247: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	297, // 248: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	297, // 249: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 250: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	294, // 251: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	294, // 252: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	293, // 253: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	293, // 254: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	293, // 255: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	217, // 256: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	217, // 257: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	219, // 258: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 259: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 260: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	294, // 261: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	294, // 262: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	294, // 263: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	294, // 264: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	293, // 265: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	220, // 266: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	294, // 267: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	220, // 268: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	242, // 269: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	243, // 270: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	244, // 271: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	294, // 272: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	242, // 273: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	294, // 274: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	250, // 275: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	293, // 276: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	293, // 277: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	242, // 278: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	294, // 279: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	260, // 280: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	263, // 281: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	274, // 282: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	245, // 283: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	294, // 284: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	123, // 285: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	244, // 286: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	274, // 287: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	274, // 288: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	293, // 289: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	293, // 290: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	293, // 291: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	245, // 292: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	275, // 293: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	276, // 294: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	277, // 295: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	279, // 296: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	269, // 297: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	293, // 298: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	278, // 299: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	293, // 300: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	245, // 301: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	286, // 302: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	243, // 303: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	284, // 304: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	285, // 305: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	243, // 306: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	250, // 307: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	254, // 308: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	293, // 309: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 310: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 311: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	10,  // 312: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 313: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 314: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	34,  // 315: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	34,  // 316: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	63,  // 317: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	43,  // 318: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	44,  // 319: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	31,  // 320: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	32,  // 321: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 322: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 323: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 324: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	26,  // 325: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	28,  // 326: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	30,  // 327: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	51,  // 328: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	52,  // 329: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	54,  // 330: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	56,  // 331: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	57,  // 332: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	58,  // 333: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	70,  // 334: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	72,  // 335: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	74,  // 336: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	76,  // 337: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	78,  // 338: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	80,  // 339: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	84,  // 340: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	82,  // 341: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	86,  // 342: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	88,  // 343: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	90,  // 344: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	65,  // 345: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	65,  // 346: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 347: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 348: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 349: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 350: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	23,  // 351: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	24,  // 352: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	24,  // 353: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	92,  // 354: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	101, // 355: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	106, // 356: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	108, // 357: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	113, // 358: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	114, // 359: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	116, // 360: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	117, // 361: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	118, // 362: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	120, // 363: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	126, // 364: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	127, // 365: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	128, // 366: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	129, // 367: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	110, // 368: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	111, // 369: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	135, // 370: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	131, // 371: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	97,  // 372: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	133, // 373: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	99,  // 374: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	137, // 375: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	138, // 376: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	138, // 377: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	142, // 378: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	143, // 379: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	144, // 380: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	145, // 381: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	148, // 382: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	150, // 383: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	153, // 384: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	155, // 385: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	158, // 386: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	162, // 387: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	163, // 388: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	166, // 389: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	168, // 390: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	173, // 391: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	174, // 392: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	175, // 393: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	175, // 394: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	176, // 395: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	180, // 396: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	186, // 397: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	187, // 398: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	182, // 399: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	189, // 400: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	185, // 401: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	191, // 402: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	193, // 403: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	221, // 404: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	223, // 405: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	225, // 406: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	226, // 407: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	227, // 408: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	228, // 409: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	230, // 410: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	231, // 411: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	232, // 412: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	233, // 413: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	236, // 414: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	237, // 415: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	239, // 416: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	240, // 417: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	197, // 418: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	200, // 419: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	207, // 420: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	210, // 421: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	212, // 422: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	214, // 423: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	194, // 424: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	203, // 425: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	255, // 426: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	256, // 427: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	257, // 428: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	258, // 429: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	259, // 430: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	261, // 431: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	264, // 432: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	265, // 433: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	266, // 434: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	267, // 435: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	268, // 436: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	246, // 437: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	247, // 438: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	248, // 439: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	253, // 440: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	270, // 441: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	271, // 442: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	251, // 443: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	280, // 444: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	282, // 445: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	36,  // 446: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	36,  // 447: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	11,  // 448: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	198, // 449: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	36,  // 450: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	36,  // 451: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	35,  // 452: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	64,  // 453: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	36,  // 454: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	45,  // 455: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	36,  // 456: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	36,  // 457: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 458: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	36,  // 459: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 460: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	27,  // 461: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	29,  // 462: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	45,  // 463: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	53,  // 464: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	53,  // 465: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 466: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	53,  // 467: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	45,  // 468: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	59,  // 469: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	71,  // 470: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	73,  // 471: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	75,  // 472: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	73,  // 473: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	79,  // 474: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	81,  // 475: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	85,  // 476: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	83,  // 477: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	87,  // 478: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	89,  // 479: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	91,  // 480: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	66,  // 481: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	66,  // 482: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 483: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 484: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 485: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 486: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 487: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 488: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 489: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	93,  // 490: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	102, // 491: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	107, // 492: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	109, // 493: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	45,  // 494: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	115, // 495: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	119, // 496: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	119, // 497: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	119, // 498: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	121, // 499: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	45,  // 500: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	45,  // 501: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	45,  // 502: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	130, // 503: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	112, // 504: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	112, // 505: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	45,  // 506: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	132, // 507: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	98,  // 508: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	134, // 509: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	100, // 510: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	139, // 511: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	139, // 512: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	141, // 513: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	45,  // 514: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	45,  // 515: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	45,  // 516: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	146, // 517: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	149, // 518: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	151, // 519: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	154, // 520: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	156, // 521: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	159, // 522: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	45,  // 523: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	164, // 524: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	167, // 525: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	169, // 526: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	169, // 527: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	169, // 528: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	45,  // 529: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	45,  // 530: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	177, // 531: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	181, // 532: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	188, // 533: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	188, // 534: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	183, // 535: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	190, // 536: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	45,  // 537: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	192, // 538: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	45,  // 539: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	222, // 540: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	224, // 541: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	222, // 542: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	222, // 543: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	222, // 544: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	229, // 545: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	235, // 546: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	235, // 547: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	235, // 548: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	234, // 549: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	235, // 550: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	238, // 551: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	235, // 552: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	241, // 553: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	198, // 554: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	201, // 555: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	208, // 556: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	211, // 557: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	213, // 558: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	215, // 559: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	195, // 560: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	204, // 561: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	273, // 562: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 563: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 564: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 565: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 566: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	262, // 567: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	273, // 568: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 569: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 570: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 571: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 572: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 573: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	273, // 574: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	249, // 575: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	281, // 576: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	273, // 577: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	272, // 578: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	252, // 579: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	281, // 580: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	283, // 581: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	446, // [446:582] is the sub-list for method output_type
-	310, // [310:446] is the sub-list for method input_type
-	310, // [310:310] is the sub-list for extension type_name
-	310, // [310:310] is the sub-list for extension extendee
-	0,   // [0:310] is the sub-list for field type_name
+	298, // 251: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	298, // 252: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	297, // 253: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	297, // 254: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	297, // 255: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	219, // 256: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	219, // 257: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	234, // 258: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	221, // 259: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 260: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 261: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	298, // 262: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	298, // 263: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	298, // 264: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	298, // 265: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	297, // 266: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	222, // 267: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	298, // 268: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	222, // 269: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	246, // 270: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	247, // 271: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	248, // 272: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	298, // 273: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	246, // 274: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	298, // 275: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	254, // 276: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	297, // 277: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	297, // 278: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	246, // 279: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	298, // 280: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	264, // 281: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	267, // 282: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	278, // 283: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	249, // 284: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	298, // 285: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	123, // 286: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	248, // 287: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	278, // 288: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	278, // 289: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	297, // 290: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	297, // 291: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	297, // 292: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	249, // 293: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	279, // 294: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	280, // 295: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	281, // 296: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	283, // 297: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	273, // 298: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	297, // 299: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	282, // 300: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	297, // 301: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	249, // 302: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	290, // 303: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	247, // 304: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	288, // 305: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	289, // 306: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	247, // 307: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	254, // 308: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	258, // 309: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	297, // 310: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 311: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 312: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	10,  // 313: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 314: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 315: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 316: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 317: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	63,  // 318: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	43,  // 319: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	44,  // 320: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 321: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 322: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 323: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 324: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 325: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 326: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 327: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 328: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	51,  // 329: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	52,  // 330: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	54,  // 331: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	56,  // 332: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	57,  // 333: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	58,  // 334: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	70,  // 335: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	72,  // 336: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	74,  // 337: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	76,  // 338: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	78,  // 339: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	80,  // 340: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	84,  // 341: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	82,  // 342: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	86,  // 343: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 344: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	90,  // 345: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	65,  // 346: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	65,  // 347: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 348: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 349: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 350: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 351: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 352: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 353: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 354: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	92,  // 355: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	101, // 356: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	106, // 357: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	108, // 358: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	113, // 359: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	114, // 360: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	116, // 361: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	117, // 362: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	118, // 363: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	120, // 364: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	126, // 365: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	127, // 366: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	128, // 367: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	129, // 368: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	110, // 369: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	111, // 370: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	135, // 371: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	131, // 372: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	97,  // 373: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	133, // 374: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	99,  // 375: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	137, // 376: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	138, // 377: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	138, // 378: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	142, // 379: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	143, // 380: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	144, // 381: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	145, // 382: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	148, // 383: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	150, // 384: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	153, // 385: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	155, // 386: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	158, // 387: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	162, // 388: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	163, // 389: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	166, // 390: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	168, // 391: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	173, // 392: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	174, // 393: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	175, // 394: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	175, // 395: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	176, // 396: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	180, // 397: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	188, // 398: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	182, // 399: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	189, // 400: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	184, // 401: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	191, // 402: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	187, // 403: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	193, // 404: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	195, // 405: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	223, // 406: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	225, // 407: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	229, // 408: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	227, // 409: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	230, // 410: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	231, // 411: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	232, // 412: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	234, // 413: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	235, // 414: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	236, // 415: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	237, // 416: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	240, // 417: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	241, // 418: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	243, // 419: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	244, // 420: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	199, // 421: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	202, // 422: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	209, // 423: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	212, // 424: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	214, // 425: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	216, // 426: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	196, // 427: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	205, // 428: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	259, // 429: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	260, // 430: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	261, // 431: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	262, // 432: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	263, // 433: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	265, // 434: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	268, // 435: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	269, // 436: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	270, // 437: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	271, // 438: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	272, // 439: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	250, // 440: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	251, // 441: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	252, // 442: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	257, // 443: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	274, // 444: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	275, // 445: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	255, // 446: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	284, // 447: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	286, // 448: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	36,  // 449: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	36,  // 450: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	11,  // 451: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	200, // 452: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	36,  // 453: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	36,  // 454: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 455: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	64,  // 456: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	36,  // 457: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	45,  // 458: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	36,  // 459: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	36,  // 460: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 461: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	36,  // 462: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 463: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 464: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 465: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	45,  // 466: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	53,  // 467: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	53,  // 468: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 469: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	53,  // 470: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	45,  // 471: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	59,  // 472: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	71,  // 473: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	73,  // 474: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	75,  // 475: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	73,  // 476: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	79,  // 477: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	81,  // 478: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	85,  // 479: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	83,  // 480: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	87,  // 481: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	89,  // 482: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	91,  // 483: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	66,  // 484: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	66,  // 485: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 486: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 487: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 488: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 489: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 490: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 491: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 492: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	93,  // 493: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	102, // 494: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	107, // 495: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	109, // 496: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	45,  // 497: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	115, // 498: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	119, // 499: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	119, // 500: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	119, // 501: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	121, // 502: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	45,  // 503: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	45,  // 504: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	45,  // 505: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	130, // 506: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	112, // 507: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	112, // 508: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	45,  // 509: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	132, // 510: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	98,  // 511: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	134, // 512: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	100, // 513: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	139, // 514: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	139, // 515: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	141, // 516: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	45,  // 517: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	45,  // 518: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	45,  // 519: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	146, // 520: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	149, // 521: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	151, // 522: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	154, // 523: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	156, // 524: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	159, // 525: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	45,  // 526: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	164, // 527: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	167, // 528: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	169, // 529: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	169, // 530: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	169, // 531: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	45,  // 532: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	45,  // 533: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	177, // 534: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	181, // 535: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	190, // 536: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	183, // 537: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	190, // 538: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	185, // 539: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	192, // 540: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	45,  // 541: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	194, // 542: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	45,  // 543: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	224, // 544: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	226, // 545: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	224, // 546: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	228, // 547: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	224, // 548: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	224, // 549: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	233, // 550: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	239, // 551: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	239, // 552: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	239, // 553: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	238, // 554: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	239, // 555: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	242, // 556: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	239, // 557: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	245, // 558: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	200, // 559: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	203, // 560: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	210, // 561: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	213, // 562: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	215, // 563: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	217, // 564: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	197, // 565: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	206, // 566: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	277, // 567: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 568: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 569: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 570: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 571: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	266, // 572: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	277, // 573: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 574: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 575: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 576: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 577: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 578: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	277, // 579: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	253, // 580: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	285, // 581: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	277, // 582: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	276, // 583: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	256, // 584: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	285, // 585: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	287, // 586: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	449, // [449:587] is the sub-list for method output_type
+	311, // [311:449] is the sub-list for method input_type
+	311, // [311:311] is the sub-list for extension type_name
+	311, // [311:311] is the sub-list for extension extendee
+	0,   // [0:311] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -25450,15 +25862,15 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[216].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[223].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[218].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[227].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   291,
+			NumMessages:   295,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

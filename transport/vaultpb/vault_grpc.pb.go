@@ -4014,6 +4014,7 @@ var Approvals_ServiceDesc = grpc.ServiceDesc{
 const (
 	Logins_GetProvider_FullMethodName    = "/conclave.vault.v1.Logins/GetProvider"
 	Logins_Login_FullMethodName          = "/conclave.vault.v1.Logins/Login"
+	Logins_RelayLogin_FullMethodName     = "/conclave.vault.v1.Logins/RelayLogin"
 	Logins_ExchangeToken_FullMethodName  = "/conclave.vault.v1.Logins/ExchangeToken"
 	Logins_GetSelf_FullMethodName        = "/conclave.vault.v1.Logins/GetSelf"
 	Logins_EnrolFactor_FullMethodName    = "/conclave.vault.v1.Logins/EnrolFactor"
@@ -4032,6 +4033,9 @@ type LoginsClient interface {
 	GetProvider(ctx context.Context, in *GetProviderRequest, opts ...grpc.CallOption) (*GetProviderReply, error)
 	// Login exchanges an identity provider's token for a session, which is an API token. It needs no credential.
 	Login(ctx context.Context, in *LoginRequest, opts ...grpc.CallOption) (*LoginReply, error)
+	// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+	// cluster, and passes on no token but the ID token. It needs no credential.
+	RelayLogin(ctx context.Context, in *RelayLoginRequest, opts ...grpc.CallOption) (*RelayLoginReply, error)
 	// ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 	// with its parent. The token in the request is the only credential that counts.
 	ExchangeToken(ctx context.Context, in *ExchangeTokenRequest, opts ...grpc.CallOption) (*LoginReply, error)
@@ -4072,6 +4076,16 @@ func (c *loginsClient) Login(ctx context.Context, in *LoginRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LoginReply)
 	err := c.cc.Invoke(ctx, Logins_Login_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *loginsClient) RelayLogin(ctx context.Context, in *RelayLoginRequest, opts ...grpc.CallOption) (*RelayLoginReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RelayLoginReply)
+	err := c.cc.Invoke(ctx, Logins_RelayLogin_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -4148,6 +4162,9 @@ type LoginsServer interface {
 	GetProvider(context.Context, *GetProviderRequest) (*GetProviderReply, error)
 	// Login exchanges an identity provider's token for a session, which is an API token. It needs no credential.
 	Login(context.Context, *LoginRequest) (*LoginReply, error)
+	// RelayLogin sends one request of a login to a provider that has a client secret. The node adds the secret, which never leaves the
+	// cluster, and passes on no token but the ID token. It needs no credential.
+	RelayLogin(context.Context, *RelayLoginRequest) (*RelayLoginReply, error)
 	// ExchangeToken gives the holder of an API token a short-lived child of it, as Vault's AppRole login does. The child is revoked
 	// with its parent. The token in the request is the only credential that counts.
 	ExchangeToken(context.Context, *ExchangeTokenRequest) (*LoginReply, error)
@@ -4179,6 +4196,9 @@ func (UnimplementedLoginsServer) GetProvider(context.Context, *GetProviderReques
 }
 func (UnimplementedLoginsServer) Login(context.Context, *LoginRequest) (*LoginReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Login not implemented")
+}
+func (UnimplementedLoginsServer) RelayLogin(context.Context, *RelayLoginRequest) (*RelayLoginReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayLogin not implemented")
 }
 func (UnimplementedLoginsServer) ExchangeToken(context.Context, *ExchangeTokenRequest) (*LoginReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExchangeToken not implemented")
@@ -4251,6 +4271,24 @@ func _Logins_Login_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LoginsServer).Login(ctx, req.(*LoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Logins_RelayLogin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayLoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoginsServer).RelayLogin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Logins_RelayLogin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoginsServer).RelayLogin(ctx, req.(*RelayLoginRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4379,6 +4417,10 @@ var Logins_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Logins_Login_Handler,
 		},
 		{
+			MethodName: "RelayLogin",
+			Handler:    _Logins_RelayLogin_Handler,
+		},
+		{
 			MethodName: "ExchangeToken",
 			Handler:    _Logins_ExchangeToken_Handler,
 		},
@@ -4411,6 +4453,7 @@ const (
 	Issuers_GetIssuer_FullMethodName          = "/conclave.vault.v1.Issuers/GetIssuer"
 	Issuers_ListIssuers_FullMethodName        = "/conclave.vault.v1.Issuers/ListIssuers"
 	Issuers_SetIssuer_FullMethodName          = "/conclave.vault.v1.Issuers/SetIssuer"
+	Issuers_CheckIssuer_FullMethodName        = "/conclave.vault.v1.Issuers/CheckIssuer"
 	Issuers_SetTemplate_FullMethodName        = "/conclave.vault.v1.Issuers/SetTemplate"
 	Issuers_DeleteTemplate_FullMethodName     = "/conclave.vault.v1.Issuers/DeleteTemplate"
 	Issuers_RequestCertificate_FullMethodName = "/conclave.vault.v1.Issuers/RequestCertificate"
@@ -4436,6 +4479,9 @@ type IssuersClient interface {
 	ListIssuers(ctx context.Context, in *ListIssuersRequest, opts ...grpc.CallOption) (*ListIssuersReply, error)
 	// SetIssuer installs an issuer's certificate, or sets the URL at which the issuer is published.
 	SetIssuer(ctx context.Context, in *SetIssuerRequest, opts ...grpc.CallOption) (*IssuerReply, error)
+	// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+	// a key's name is never reused.
+	CheckIssuer(ctx context.Context, in *CheckIssuerRequest, opts ...grpc.CallOption) (*CheckIssuerReply, error)
 	// SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
 	SetTemplate(ctx context.Context, in *SetTemplateRequest, opts ...grpc.CallOption) (*IssuerReply, error)
 	// DeleteTemplate deletes a template. Anything already issued from it stays valid.
@@ -4495,6 +4541,16 @@ func (c *issuersClient) SetIssuer(ctx context.Context, in *SetIssuerRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(IssuerReply)
 	err := c.cc.Invoke(ctx, Issuers_SetIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *issuersClient) CheckIssuer(ctx context.Context, in *CheckIssuerRequest, opts ...grpc.CallOption) (*CheckIssuerReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckIssuerReply)
+	err := c.cc.Invoke(ctx, Issuers_CheckIssuer_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -4623,6 +4679,9 @@ type IssuersServer interface {
 	ListIssuers(context.Context, *ListIssuersRequest) (*ListIssuersReply, error)
 	// SetIssuer installs an issuer's certificate, or sets the URL at which the issuer is published.
 	SetIssuer(context.Context, *SetIssuerRequest) (*IssuerReply, error)
+	// CheckIssuer reports why a planned issuer would be refused, and changes nothing. Call it before you create or import the key, because
+	// a key's name is never reused.
+	CheckIssuer(context.Context, *CheckIssuerRequest) (*CheckIssuerReply, error)
 	// SetTemplate creates or replaces a template. When the call returns, no node uses the old template.
 	SetTemplate(context.Context, *SetTemplateRequest) (*IssuerReply, error)
 	// DeleteTemplate deletes a template. Anything already issued from it stays valid.
@@ -4666,6 +4725,9 @@ func (UnimplementedIssuersServer) ListIssuers(context.Context, *ListIssuersReque
 }
 func (UnimplementedIssuersServer) SetIssuer(context.Context, *SetIssuerRequest) (*IssuerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetIssuer not implemented")
+}
+func (UnimplementedIssuersServer) CheckIssuer(context.Context, *CheckIssuerRequest) (*CheckIssuerReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckIssuer not implemented")
 }
 func (UnimplementedIssuersServer) SetTemplate(context.Context, *SetTemplateRequest) (*IssuerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTemplate not implemented")
@@ -4771,6 +4833,24 @@ func _Issuers_SetIssuer_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(IssuersServer).SetIssuer(ctx, req.(*SetIssuerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Issuers_CheckIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckIssuerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(IssuersServer).CheckIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Issuers_CheckIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(IssuersServer).CheckIssuer(ctx, req.(*CheckIssuerRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4991,6 +5071,10 @@ var Issuers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetIssuer",
 			Handler:    _Issuers_SetIssuer_Handler,
+		},
+		{
+			MethodName: "CheckIssuer",
+			Handler:    _Issuers_CheckIssuer_Handler,
 		},
 		{
 			MethodName: "SetTemplate",
