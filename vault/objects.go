@@ -216,6 +216,9 @@ func (o *Objects) Change(
 	ctx context.Context, c policy.Principal, id fsm.RequestID, ref string, command func(fsm.KeyName) fsm.Command,
 ) (fsm.Key, uint64, error) {
 	k, err := o.find(ctx, c, ref)
+	if err == nil { // whoever may not see the key hears the same as of one that does not exist
+		_, _, err = o.keys.plane.Key(ctx, c, k.Name)
+	}
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}

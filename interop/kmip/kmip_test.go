@@ -26,6 +26,8 @@ func TestThePageOnKMIP(t *testing.T) {
 	page.Next("orders-replica")
 	says(t, page.Next("kmip create"), "rgw_crypt_kmip_addr = "+c.Nodes[0].KMIP)
 	says(t, page.Next("key suspend"), "photos")
+	says(t, c.Run(t, "conclave report access --prefix kmip/ceph/ --who ceph --csv"), "kmip-get")
+	says(t, c.Run(t, "conclave report inventory --prefix kmip/ceph/ -o json"), `"handed_out":true`)
 	c.Run(t, `conclave kmip client app --out app --folder kmip/ceph --for pykmip -o json | jq -r .settings >pykmip.conf
 		/usr/bin/python3 -B -W ignore -c 'import os, kmip.pie.client, kmip.core.enums as e
 with kmip.pie.client.ProxyKmipClient(config_file="pykmip.conf") as c:

@@ -17,7 +17,7 @@ func TestEveryOperationOfUsersIsListed(t *testing.T) {
 			continue
 		}
 		supported := slices.ContainsFunc(hsm.Algorithms(), func(a hsm.Algorithm) bool { return keyops.Of(string(a), "").Has(d.Action) })
-		if !supported && !issuer.Has(d.Action) {
+		if !supported && !issuer.Has(d.Action) && !issuer.OrObject(true).Has(d.Action) {
 			t.Errorf("no key supports %s: add it to the table in keyops.go", d.Action)
 		}
 	}

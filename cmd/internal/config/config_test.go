@@ -64,6 +64,7 @@ func TestExample(t *testing.T) {
 	want := config.Config{
 		Node: "n1", Datacenter: "fra1", PreferLeader: true, DataDir: filepath.Join(dir, "data"), Seal: "ceremony", Network: "lan",
 		API:     config.Endpoint{Bind: "0.0.0.0:7443", Advertise: "n1.vault.example:7443"},
+		KMIP:    config.KMIP{Bind: "0.0.0.0:5696"},
 		Cluster: config.Endpoint{Bind: "0.0.0.0:7444", Advertise: "n1.vault.example:7444"},
 		Gossip:  config.Endpoint{Bind: "0.0.0.0:7445", Advertise: "192.0.2.11:7445"},
 		HSM: config.HSM{

@@ -68,7 +68,7 @@ func onlyExports(t *testing.T, file, dir string) {
 			t.Errorf("line %q", line)
 		}
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 || len(lines) != 5 {
+	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 || len(lines) != 6 {
 		t.Errorf("%d lines, %v, %v", len(lines), info.Mode(), err)
 	}
 }

@@ -184,10 +184,10 @@ func TestAClusterKeepsItsSize(t *testing.T) {
 
 func TestPortsFileIsReadable(t *testing.T) {
 	l := newLayout(t, t.TempDir())
-	want := []place{{"n1", "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3", ""}}
+	want := []place{{"n1", "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4", ""}}
 	b, err := json.Marshal(want)
 	must(t, err)
-	if got := `[{"id":"n1","api":"127.0.0.1:1","cluster":"127.0.0.1:2","gossip":"127.0.0.1:3"}]`; string(b) != got {
+	if got := `[{"id":"n1","api":"127.0.0.1:1","cluster":"127.0.0.1:2","gossip":"127.0.0.1:3","kmip":"127.0.0.1:4"}]`; string(b) != got {
 		t.Errorf("ports.json would read %s, want %s", b, got)
 	}
 	_, err = choose(t, l, 1, nil)

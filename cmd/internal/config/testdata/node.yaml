@@ -20,6 +20,9 @@ api:
   advertise: n1.vault.example:7443
 # true: clients may also use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false.
 allow_tls12: false
+# Where KMIP clients call. Without it the node does not serve KMIP.
+kmip:
+  bind: 0.0.0.0:5696 # host and port to listen on
 # Where the other nodes call (consensus and forwarding). Its address must be reachable from every node.
 cluster:
   bind: 0.0.0.0:7444
