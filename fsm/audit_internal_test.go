@@ -10,7 +10,8 @@ import (
 var loosen = []Action{"key.set-class", "class.update", "class.delete"}
 
 // barrierless are commands whose keys nobody used before, or that only tell what is done with one.
-var barrierless = []Action{ActionCreateObject, "key.create", "key.import", "key.import-public", "key.export", "key.exception", "key.approved-use", "key.set-template"}
+var barrierless = []Action{ActionCreateObject,
+	"key.create", "key.import", "key.import-public", "key.export", "key.exception", "key.approved-use", "key.set-template"}
 
 // Every test of this package finds out what a new command has forgotten.
 func init() {

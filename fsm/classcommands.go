@@ -399,7 +399,8 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 			if !c.Export {
 				add(v.Version, "export", "it is a KMIP object, which is handed out to clients")
 			}
-		} else if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() && (v.State == StateActive || v.State == StateSuspended) && !end.After(now) {
+		} else if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() &&
+			(v.State == StateActive || v.State == StateSuspended) && !end.After(now) {
 			add(v.Version, "originator_period", "it ended at "+stamp(end)+
 				", and the version would be deactivated immediately and permanently: choose a longer period, or deactivate it first (conclave key "+
 				"deactivate)")

@@ -382,7 +382,8 @@ func (s *State) setKey(k Key) {
 	}
 }
 
-// tally counts the versions of a key by their master, and the compromised ones by their material, and indexes its object; nil: there is none.
+// tally counts the versions of a key by their master, and the compromised ones by their material, and indexes its object.
+// nil: there is none.
 func (k *Key) tally(s *State, by int) {
 	if k == nil {
 		return

@@ -69,7 +69,8 @@ func checkEnv(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	names := slices.Sorted(maps.Keys(env))
-	if want := []string{"CONCLAVE_ADDR", "CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "CONCLAVE_KMIP_ADDR", "PATH"}; !slices.Equal(names, want) {
+	want := []string{"CONCLAVE_ADDR", "CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "CONCLAVE_KMIP_ADDR", "PATH"}
+	if !slices.Equal(names, want) {
 		t.Errorf("%s sets %q, want %q", path, names, want)
 	}
 	for _, name := range []string{"CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "PATH"} {

@@ -110,6 +110,7 @@ func narrowByCreation(r *vaultpb.LocateObjectsRequest, a attribute) bool {
 		}
 		from, until = min(from, first.GetSeconds()), max(until, first.GetSeconds())
 	}
-	r.CreatedFrom, r.CreatedUntil = &timestamppb.Timestamp{Seconds: from}, &timestamppb.Timestamp{Seconds: until, Nanos: int32(time.Second - 1)}
+	r.CreatedFrom = &timestamppb.Timestamp{Seconds: from}
+	r.CreatedUntil = &timestamppb.Timestamp{Seconds: until, Nanos: int32(time.Second - 1)}
 	return true
 }

@@ -167,7 +167,8 @@ func TestANodeThatCannotServeNeverSaysThatThereIsNoKey(t *testing.T) {
 func TestFilters(t *testing.T) {
 	db := start(t).onboard("db", "kmip/db")
 	key := db.create(name("same"), text("x-tier", "gold"))
-	secret := idOf(db.do(ttlv.OpRegister, ofType(ttlv.ObjectSecretData), template(name("same")), secretData(1, ttlv.FormatOpaque, []byte("s"))))
+	secret := idOf(db.do(ttlv.OpRegister, ofType(ttlv.ObjectSecretData), template(name("same")),
+		secretData(1, ttlv.FormatOpaque, []byte("s"))))
 	db.do(ttlv.OpActivate, uid(key))
 	created := func(at time.Time) ttlv.Item { return ttlv.Attribute("Initial Date", ttlv.DateTime(value, at)) }
 	sameSet(t, db.locate(name("same")), key, secret)

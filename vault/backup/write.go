@@ -77,7 +77,9 @@ func WriteRestrictions(w io.Writer, s Source, since uint64) (Manifest, error) {
 	if size := s.State.Tree().Size; since == 0 || since > size {
 		return Manifest{}, fmt.Errorf("%w: it has %d events, and the backup had %d", ErrLog, size, since)
 	}
-	return s.write(w, since, [32]byte{}, map[string]func(io.Writer) error{restrictionsName: func(w io.Writer) error { return s.writeRestrictions(w, since) }})
+	return s.write(w, since, [32]byte{}, map[string]func(io.Writer) error{
+		restrictionsName: func(w io.Writer) error { return s.writeRestrictions(w, since) },
+	})
 }
 
 func (s Source) write(w io.Writer, since uint64, base [32]byte, contents map[string]func(io.Writer) error) (Manifest, error) {

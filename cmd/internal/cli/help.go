@@ -20,7 +20,8 @@ var groups = []struct{ title, commands string }{
 	{"Certificate authorities", "ca"},
 	{"Identity and access", "login logout factor provider grant deny grants roles group review can-i who-can why approval request"},
 	{"Audit", "log watch usage report"},
-	{"Cluster", "status alerts console node pki token agent kms-plugin kmip p11 backup seal unseal ceremony custodian rehearse level clock actions"},
+	{"Cluster", "status alerts console node pki token agent kms-plugin kmip p11 " +
+		"backup seal unseal ceremony custodian rehearse level clock actions"},
 	{"On a node's machine", "dev init server health doctor hsm log-key recover restore migrate"},
 }
 

@@ -286,8 +286,8 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 	if i < 0 {
 		return needs, nil
 	}
-	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(), k.GetLockdown() != "", k.GetPublicOnly(), k.GetExportable(), k.GetIssues(),
-		k.GetObject().GetState())
+	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(),
+		k.GetLockdown() != "", k.GetPublicOnly(), k.GetExportable(), k.GetIssues(), k.GetObject().GetState())
 	if known, there := r.needing[alike]; there {
 		return known, nil
 	}

@@ -95,8 +95,8 @@ The last use refers to the private or secret key. The users of a key are taken f
 	}
 	s, load := newSurvey(env, c), StrengthsFlag(c)
 	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by",
-		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used certainty used_by due due_what made_by purpose labels links users grants tokens own_use"+
-			" handed_out")
+		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used "+
+			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out")
 	var within time.Duration
 	cli.SpanFlag(c, &within, "due",
 		"only keys with a date that has passed or falls within this period: rotation, end of a usage period, CA certificate expiry, "+
