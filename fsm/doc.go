@@ -19,6 +19,7 @@
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, import, export, revocation
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectclients
+//	AWS's APIs and Tang    awscredential, tang
 //	dates and destruction  schedule, duecommand, ending, erasure, tombstone
 //	classes                classes, classcommands, classorder, classvalid
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch

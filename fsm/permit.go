@@ -45,6 +45,7 @@ var stops = [...]struct {
 	{publicOnly, attempt.ifPrivateKeyAbsent},
 	{always, attempt.byPurpose},
 	{concernsObject, attempt.byObject},
+	{wrongForTang, attempt.ifWrongForTang},
 	{always, attempt.ifInvalid},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
@@ -66,6 +67,7 @@ const (
 	concernsObject                 // the key is a KMIP object, or the use is one of objects
 	isObject                       // the key is a KMIP object
 	destroyedByClient              // see DestroyObject
+	wrongForTang                   // a Tang key is asked for something else, or another key for Tang
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
 	neverExportable                // see Key.NeverExportable
@@ -105,6 +107,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	a.note(keyDestroyed, k.Destroyed())
 	a.note(publicOnly, k.PublicOnly)
 	a.noteObject(k)
+	a.note(wrongForTang, !k.fitsTang(op))
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)

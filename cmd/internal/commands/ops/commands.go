@@ -13,5 +13,6 @@ func Commands(e *cli.Env) []*cobra.Command {
 		tokenCommand(e), agentCommand(e), consoleCommand(e), p11Command(e), levelCommand(e),
 		clockCommand(e), actionsCommand(e), versionCommand(e), kmsPluginCommand(e),
 		kmipCommand(e),
+		awsCommand(e), tangCommand(e),
 	}
 }
