@@ -118,6 +118,7 @@ type Vault struct {
 	SecurityKeys webauthn.Party
 	Issuers      *issuer.Keeper
 	Keys         *Keys
+	Objects      *Objects
 	Crypto       *Crypto
 	Classes      *Classes
 	Uses         *Uses
@@ -190,6 +191,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups.taken = cfg.BackedUp
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
+	v.Objects = &Objects{keys: v.Keys}
 	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
 	v.AWS = &AWSCredentials{plane: v.Control, keys: v.Keys, crypto: v.Crypto, members: v.Members, opened: map[string]*AWSSecret{}}
 	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control, providerSecrets{v.Factors})

@@ -55,6 +55,14 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Crypto_GetTangAdvertisement_FullMethodName: {Cost: pipeline.KeyUse, Action: fsm.OpTangAdvertise, Anonymous: true},
 	vaultpb.Crypto_RecoverTang_FullMethodName:          {Cost: pipeline.KeyUse, Action: fsm.OpTangRecover, Anonymous: true},
 
+	vaultpb.Objects_CreateObject_FullMethodName:  {Cost: pipeline.KeyGeneration, Relayed: true},
+	vaultpb.Objects_GetObject_FullMethodName:     {Cost: pipeline.Lookup, Relayed: true},
+	vaultpb.Objects_FetchObject_FullMethodName:   {Cost: pipeline.KeyUse, Action: fsm.OpFetch, Relayed: true},
+	vaultpb.Objects_LocateObjects_FullMethodName: {CostOf: costOfLocate, Relayed: true},
+	vaultpb.Objects_UpdateObject_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Objects_DestroyObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Objects_RestoreObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},
 	vaultpb.Cluster_CreateJoinToken_FullMethodName:   {Cost: pipeline.Heavy},
