@@ -224,6 +224,10 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
 		}
+		if _, object := c.(fsm.DestroyObject); object {
+			l.restored = clusterAtLevel2(t)
+			l.restored.must(newObject("o"))
+		}
 		l.restored.index++
 		one, _ := l.restored.m.TakeAgain(l.restored.index, fsm.Entry{Command: c, Actor: "spiffe://demo/administrator/alice", Time: l.restored.clock}, l.restored.clock)
 		if !one.Applied && one.Held == "" {
@@ -236,6 +240,8 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
+	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
+
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
 	"key.set-rules":     fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},
 	"key.set-issuer":    fsm.SetIssuer{Key: "ca", URL: new("")},
