@@ -79,6 +79,7 @@ func (g *Guard) entry(ctx context.Context, req Request, first verdict, used erro
 	e.KeyID, e.Version, e.Reason = string(first.sel.Key.ID), uint32(first.sel.Version.Version), usage.CallOf(ctx).Reason(req.Reason)
 	e.Key, e.Class = string(first.sel.Key.Name), first.sel.Key.Class
 	e.Outcome, e.Count = outcomeOf(used), req.count
+	e.Single = req.Op == fsm.OpFetch // the client keeps the secret, so a count would not say enough
 	return e
 }
 
@@ -101,7 +102,7 @@ func (g *Guard) blank(ctx context.Context, req Request, s *fsm.State) usage.Entr
 	return usage.Entry{
 		Time: g.cfg.Uses.Now(), Index: s.Applied(), Action: string(req.Op), Bytes: req.Bytes,
 		Principal: string(req.Caller.ID), Credential: req.Caller.Shown(), Factors: factors,
-		Door: call.Door, Address: call.Address, RequestID: call.RequestID, Single: call.Single,
+		Door: call.Door, Address: call.Address, RequestID: call.RequestID,
 	}
 }
 

@@ -12,8 +12,6 @@ type Call struct {
 	RequestID string // as the client calls its request; may be empty
 	// Note is what the protocol says about the request, such as on whose behalf Amazon calls. It is recorded with the reason.
 	Note string
-	// Single: each use needs a record of its own, also while the log summarises the caller's.
-	Single bool
 	// Refused is set when the call's refusal is recorded, so that the door does not record it again; may be nil.
 	Refused *atomic.Bool
 }
