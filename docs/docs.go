@@ -21,11 +21,11 @@ var Contents = []Section{
 		"quick-start", "concepts", "first-cluster", "glossary",
 	}},
 	{"Guides: using keys", "guides", []string{
-		"use-keys", "classes", "import-export", "files", "bulk", "programs", "rest", "console",
+		"use-keys", "classes", "import-export", "files", "hot-wallet", "bulk", "programs", "rest", "console",
 	}},
 	{"Guides: integrations", "guides", []string{
 		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",
-		"jwt", "sign-release", "cosign", "sign-deb", "sign-code",
+		"jwt", "sign-release", "cosign", "sign-deb", "sign-code", "wallet-clients",
 		"kmip",
 		"aws-kms", "aws-xks", "tang",
 	}},
@@ -45,7 +45,7 @@ var Contents = []Section{
 		"devices", "sealed-keystore", "pins", "at-rest",
 	}},
 	{"Operations: backup and upgrades", "operations", []string{
-		"backup", "archive", "upgrade", "migrate",
+		"backup", "wallet-recovery", "archive", "upgrade", "migrate",
 	}},
 	{"Operations: monitoring", "operations", []string{
 		"monitoring", "alerts",

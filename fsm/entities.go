@@ -270,7 +270,8 @@ type Key struct {
 	// NoRotation: the key was imported and has another holder, who would not know a version that was made here.
 	NoRotation bool `cbor:"23,keyasint,omitempty" level:"2"`
 
-	Tang *Tang `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
+	Wallet Family `cbor:"70,keyasint,omitempty" level:"2"` // empty: it is not a wallet
+	Tang   *Tang  `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
 }
 
 // Label is a name and value that users attach to a key.

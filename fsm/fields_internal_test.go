@@ -57,7 +57,7 @@ func TestEveryFieldOfAClassIsAControl(t *testing.T) {
 
 // TestSnapshotsHaveEveryFieldOfTheState: a node that is restored from a snapshot without one goes another way at the next entry.
 func TestSnapshotsHaveEveryFieldOfTheState(t *testing.T) {
-	derived := []string{"drained", "wrapped", "access", "byName", "form", "parts", "digestOnce", "copying", "digest"}
+	derived := []string{"drained", "wrapped", "access", "byName", "form", "parts", "digestOnce", "copying", "digest", "windows"}
 	written := func(s *State) []byte {
 		var b bytes.Buffer
 		if err := s.WriteSnapshot(&b); err != nil {
@@ -119,7 +119,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
 		Kept Approvals Moved ErasedAt HeldForgotten Floor
 		objects
-		Migration mounts`
+		Migration mounts wallets spends withdrawals allowances windows`
 	for _, of := range []reflect.Type{reflect.TypeFor[State](), reflect.TypeFor[Cluster]()} {
 		for f := range of.Fields() {
 			if !slices.Contains(strings.Fields(compared+" "+others), f.Name) {

@@ -32,6 +32,8 @@ type CreateKey struct {
 	Derivation   Derivation    `cbor:"22,keyasint,omitempty" level:"2"`
 	NoRotation   bool          `cbor:"23,keyasint,omitempty" level:"2"` // see Key
 	Tang         *Tang         `cbor:"90,keyasint,omitempty" level:"2"`
+
+	Wallet *NewWallet `cbor:"70,keyasint,omitempty" level:"2"` // nil: the key is not a wallet
 }
 
 func (c CreateKey) key() KeyName                  { return c.Name }
@@ -49,7 +51,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := x.untainted(c.Material); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), x.notAWallet(c.Material)); err != nil {
 			return err
 		}
 	}
@@ -60,6 +62,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		Tang: c.Tang,
 	}
 	x.state.names.Set(k.ID, k.Name)
+	c.Wallet.add(x, &k)
 	k.add(x, c, from)
 	return nil
 }
@@ -67,7 +70,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 // add stores a checked key with its first version, which is pre-active until a date of activation if one was given.
 func (k Key) add(x *execution, c CreateKey, from origin) {
 	detail := "algorithm=" + k.Algorithm + " class=" + k.Class + k.usersDetail() + k.derivationDetail()
-	detail += k.Tang.detail()
+	detail += k.Tang.detail() + c.Wallet.detail()
 	if !c.DeactivateAt.IsZero() {
 		detail += " deactivate_at=" + stamp(c.DeactivateAt)
 	}
@@ -134,7 +137,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := c.checkTang(from); err != nil {
 		return err
 	}
-	if err := cmp.Or(x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
+	if err := cmp.Or(c.Wallet.check(x, c, from), x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {
 		return err
 	}
 	if c.Issues != "" && from.elsewhere() { // see ImportKey.concerns

@@ -75,6 +75,10 @@ var goodTexts = map[string]string{
 	"folder Mount.path": "f",
 	"hours":             "mon-fri",
 	"outcomes":          "done refused",
+
+	"Wallets.name":              "f/hot f/hot f/ed",
+	"CreateWalletRequest.chain": "ethereum ethereum bitcoin",
+	"CreateWalletRequest.name":  "f/hot f/warm f/cold",
 }
 
 // inventor makes requests that are wrong in a few places. One that is wrong everywhere would only meet the first check.
@@ -147,7 +151,7 @@ func blank(of protoreflect.MessageDescriptor) protoreflect.Message {
 // needed are the fields without which a call ends at once.
 var needed = strings.Fields(`request_id name reason template algorithm role who path action node custodian data plaintext ciphertext id ceremony recipient peer file form csr
 	class rule operation authority roster limit lease usage_log min_destroy_wait revision time code previous identity match
-	certificates secret_sha256 mount folder token`)
+	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain`)
 
 // message has the needed fields, and a share of the others.
 func (in *inventor) message(of protoreflect.MessageDescriptor, share float64) protoreflect.Message {
@@ -172,7 +176,8 @@ func (in *inventor) message(of protoreflect.MessageDescriptor, share float64) pr
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		choice := f.ContainingOneof() != nil && !f.HasOptionalKeyword()
-		if in.chance(share) || !choice && slices.Contains(needed, string(f.Name())) && !in.chance(in.odd/2) {
+		isNeeded := slices.Contains(needed, string(f.Name())) || slices.Contains(needed, string(of.Name()+"."+f.Name()))
+		if in.chance(share) || !choice && isNeeded && !in.chance(in.odd/2) {
 			in.fill(m, f, share/2)
 		}
 	}

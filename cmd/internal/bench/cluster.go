@@ -52,7 +52,7 @@ CPU is the processor time that all nodes together spend on one call, excluding t
 echo plus the cryptographic primitive, and a key creation with an append. Other load on the machine affects the rates more than the
 ratios.
 
-Further rows measure streams, Vault's API, and the share of a node's capacity that one identity gets for RSA. The leader is then
+Further rows measure a wallet, streams, Vault's API, and the share of a node's capacity that one identity gets for RSA. The leader is then
 killed repeatedly while one client signs and writes. Last, a second cluster is filled with keys, and encrypts with all of them in turn.
 A third one is filled with KMIP objects, and locates them by name. With the defaults, all this takes about seven minutes.`,
 		Args: cobra.NoArgs,
@@ -281,7 +281,7 @@ func (m *measurement) loads(ctx context.Context) ([]*load, error) {
 
 // moreLoads make further rows, in the order of the report. They get the rows so far.
 var moreLoads = []func(*measurement, context.Context, []*load) ([]*load, error){
-	(*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).awsLoads, (*measurement).shareLoads,
+	(*measurement).walletLoads, (*measurement).streamLoads, (*measurement).vaultLoads, (*measurement).awsLoads, (*measurement).shareLoads,
 	(*measurement).kmipLoads,
 }
 

@@ -37,6 +37,9 @@ var managesIssuers = []fsm.Action{
 	fsm.ActionOf(fsm.SetIssuer{}), fsm.ActionOf(fsm.SetTemplate{}), fsm.ActionOf(fsm.DeleteTemplate{}), fsm.ActionOf(fsm.RevokeIssued{}),
 }
 
+// managesWallets is done only to wallets.
+var managesWallets = []fsm.Action{fsm.ActionOf(fsm.SetWalletRules{}), fsm.ActionOf(fsm.ReleaseWallet{})}
+
 func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).Family() }
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
@@ -51,6 +54,8 @@ var managesObjects = []fsm.Action{fsm.ActionUpdateObject, fsm.ActionDestroyObjec
 // fits reports whether an action can be done with a key. Of an algorithm that this program does not know, every use may.
 func fits(d *fsm.Deed, k *vaultpb.Key) bool {
 	switch {
+	case slices.Contains(managesWallets, d.Action):
+		return k.GetWallet() != ""
 	case d.Action == fsm.OpFetch || slices.Contains(managesObjects, d.Action):
 		return k.GetObject() != nil
 	case !isUse(d):

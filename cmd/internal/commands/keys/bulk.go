@@ -213,6 +213,9 @@ func (j job) skips(k *vaultpb.Key) string {
 		if k.GetPublicOnly() {
 			return "only its public half is here"
 		}
+		if k.GetWallet() != "" {
+			return "it is a wallet"
+		}
 		if k.GetObject() != nil {
 			return "it is a KMIP object, which only its client replaces"
 		}
