@@ -58,10 +58,18 @@ func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (f
 	if err != nil {
 		return "", err
 	}
+	var found fsm.KeyName
 	for w := range s.Wallets().All("") {
-		if w.Account.Address == sender && policy.Authorize(s, c, action, s.OfKey(w.Key)) == nil {
-			return w.Key, nil
+		if w.Account.Address != sender || policy.Authorize(s, c, action, s.OfKey(w.Key)) != nil {
+			continue
 		}
+		if found != "" { // an HD wallet, and the key of its first address: the order of their names must not choose the rules
+			return "", fmt.Errorf("%w: the wallets %s and %s both have the address %s: name one", control.ErrInvalid, found, w.Key, sender)
+		}
+		found = w.Key
+	}
+	if found != "" {
+		return found, nil
 	}
 	return "", fmt.Errorf("%w: none of your wallets has the address %s; for another address of an HD wallet, name the wallet and the path",
 		guard.ErrNotFound, sender)
