@@ -331,6 +331,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class", " trust", " provider"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
 		return ""
 	}
+	if kind.Of(err) == kind.AlreadyExists && cmd.Name() == "import" {
+		return "" // what exists may be the private key, and then another name does not help
+	}
 	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " pki deny") || strings.HasSuffix(path, " pki distrust")) {
 		return "conclave pki trusted"
 	}

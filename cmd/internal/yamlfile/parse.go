@@ -34,7 +34,10 @@ var errValues = fmt.Errorf("the file has more than %d names and values; split it
 // Parse returns the top value of a file in UTF-8 or UTF-16, or nil if it has none. Valid JSON is parsed as JSON.
 func Parse(file []byte) (*yaml.Node, error) {
 	text := textfile.Unmarked(file)
-	if utf8.Valid(text) && json.Valid(text) { // Valid also bounds the depth
+	if !utf8.Valid(text) {
+		return nil, errors.New("the file is not UTF-8 text; save it as UTF-8")
+	}
+	if json.Valid(text) { // Valid also bounds the depth
 		p := jsonParser{tokens: json.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
 		p.tokens.UseNumber()
 		return p.value()

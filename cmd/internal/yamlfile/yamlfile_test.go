@@ -45,6 +45,7 @@ func TestEveryEncodingGivesTheSameValue(t *testing.T) {
 
 var refused = map[string]string{
 	"count: 0100":           "not a whole number",
+	"name: a # caf\xe9\n":   "save it as UTF-8",
 	"count: 1.5":            "not a whole number",
 	"<<: {count: 010}":      "not a whole number",
 	"name: a\nlist:\n":      "line 2 has no value",

@@ -43,7 +43,7 @@ type chainRules struct {
 	Limits      []limit          `yaml:"limits,omitempty"`
 	Calls       []call           `yaml:"calls,omitempty"`
 	TypedData   []typedData      `yaml:"typed_data,omitempty"`
-	Safes       []string         `yaml:"safes,omitempty"`
+	Safes       []word           `yaml:"safes,omitempty"`
 	MaxCalldata uint32           `yaml:"max_calldata,omitempty"`
 }
 
@@ -92,6 +92,14 @@ func (w *word) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
+// MarshalYAML implements yaml.Marshaler. It quotes an address, which other programs would read as a hexadecimal number.
+func (w word) MarshalYAML() (any, error) {
+	if strings.HasPrefix(string(w), "0x") {
+		return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: string(w)}, nil
+	}
+	return string(w), nil
+}
+
 // destinations is a list of addresses, one address, or the name of a group.
 type destinations []word
 
@@ -116,7 +124,7 @@ func (d *destinations) UnmarshalYAML(n *yaml.Node) error {
 // MarshalYAML implements yaml.Marshaler, whose result can be of any type.
 func (d destinations) MarshalYAML() (any, error) {
 	if len(d) == 1 && (d[0] == fsm.ToAny || d[0] == fsm.ToOwn) {
-		return d[0], nil
+		return string(d[0]), nil
 	}
 	return []word(d), nil
 }
@@ -160,7 +168,7 @@ func parseRules(file []byte) (*vaultpb.WalletRules, error) {
 
 func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
 	chain := &vaultpb.ChainRules{
-		ChainId: c.ChainID, Native: string(c.Native), Safes: c.Safes, MaxCalldata: c.MaxCalldata,
+		ChainId: c.ChainID, Native: string(c.Native), Safes: converted[string](c.Safes), MaxCalldata: c.MaxCalldata,
 		Fees: &vaultpb.FeeRules{
 			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
 		},
@@ -215,8 +223,8 @@ func formatRules(r *vaultpb.WalletRules) (string, error) {
 func chainOf(c *vaultpb.ChainRules) chainRules {
 	f := c.GetFees()
 	chain := chainRules{
-		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(), Tokens: map[string]token{},
-		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())},
+		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: converted[word](c.GetSafes()), MaxCalldata: c.GetMaxCalldata(),
+		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())}, Tokens: map[string]token{},
 	}
 	for _, t := range c.GetTokens() {
 		chain.Tokens[t.GetSymbol()] = token{word(t.GetContract()), new(t.GetDecimals())}

@@ -41,6 +41,17 @@ func TestRulesAreReadAsWritten(t *testing.T) {
 	}
 }
 
+func TestPrintedAddressesAreQuoted(t *testing.T) {
+	rules, err := parseRules([]byte(strings.ReplaceAll(everyField, "0x", "0x"+strings.Repeat("1", 38))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := formatRules(rules)
+	if err != nil || strings.Count(text, `"0x`) != 7 || strings.Contains(text, " 0x") {
+		t.Errorf("%v:\n%s", err, text)
+	}
+}
+
 func TestMistakesInARulesFile(t *testing.T) {
 	for _, c := range [][3]string{
 		{"period: 7d", "", "period is missing"},
