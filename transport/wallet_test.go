@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -16,11 +18,14 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
+	"github.com/conclave-vault/conclave/vault/wallet"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
 
 var shopAddress, tokenAddress = "0x" + strings.Repeat("1", 40), "0x" + strings.Repeat("2", 40)
@@ -90,6 +95,82 @@ func TestAWalletSignsNoRawBytesByAnyProtocol(t *testing.T) {
 			t.Errorf("%s: %d %v", path, code, answer)
 		}
 	}
+}
+
+func TestOnlyAConfirmedBackupEndsAWalletsWarning(t *testing.T) {
+	c := transporttest.Start(t)
+	admin, certificate := c.Client(nil), c.Issue(fsm.RoleUser, "app", time.Hour, 0)
+	app := c.Client(func(cfg *client.Config) { cfg.Certificate = certificate })
+	confirm := func(by *client.Client, index uint64, want kind.Kind, backedUp bool) {
+		t.Helper()
+		_, err := by.ConfirmWalletBackup(t.Context(), &vaultpb.ConfirmWalletBackupRequest{BackupIndex: index})
+		if (err == nil) != (want == "") || err != nil && kind.Of(err) != want {
+			t.Errorf("index %d: %v, want %q", index, err, want)
+		}
+		reply, err := admin.GetWallet(t.Context(), &vaultpb.GetWalletRequest{Name: "hot"})
+		must(t, err)
+		if reply.GetWallet().GetBackedUp() != backedUp {
+			t.Errorf("index %d: backed_up is not %t", index, backedUp)
+		}
+	}
+	fetch := func(newWallets bool) uint64 {
+		t.Helper()
+		last, err := admin.FetchBackup(t.Context(), io.Discard)
+		must(t, err)
+		if last.GetNewWallets() != newWallets {
+			t.Errorf("new_wallets is not %t", newWallets)
+		}
+		return last.GetIndex()
+	}
+	before := fetch(false)
+	createWallet(t, admin, false, walletRules())
+	after := fetch(true)
+	confirm(admin, before, "", false)
+	confirm(app, after, kind.Denied, false)
+	confirm(admin, after+1000, kind.InvalidArgument, false)
+	confirm(admin, after, "", true)
+	fetch(false)
+}
+
+// importWallet imports a key in PKCS #8, as an HD wallet if it has an xpub.
+func importWallet(t *testing.T, api *client.Client, name string, key []byte, xpub string) *vaultpb.Wallet {
+	t.Helper()
+	algorithm := string(wallet.Spec{Chain: fsm.Ethereum, HD: xpub != ""}.Algorithm())
+	made, err := api.CreateImportKey(t.Context(), &vaultpb.CreateImportKeyRequest{Name: name, Algorithm: algorithm, Form: "ecdh"})
+	must(t, err)
+	block, _ := pem.Decode([]byte(made.GetPublicKey()))
+	public, err := x509.ParsePKIXPublicKey(block.Bytes)
+	must(t, err)
+	point, err := public.(*ecdsa.PublicKey).ECDH()
+	must(t, err)
+	wrapped, err := keywrap.WrapECDH(point, key)
+	must(t, err)
+	reply, err := api.CreateWallet(t.Context(), &vaultpb.CreateWalletRequest{
+		Name: name, Chain: "ethereum", Hd: xpub != "", Xpub: xpub, ImportKey: made.GetId(), Wrapped: wrapped,
+		Rules: walletRules(perPeriod("ETH", "any", "5")),
+	})
+	must(t, err)
+	return reply.GetWallet()
+}
+
+func TestASenderThatTwoWalletsHaveSelectsNeither(t *testing.T) {
+	api := transporttest.Start(t).Client(nil)
+	path, err := hd.ParsePath("m/44'/60'/0'")
+	must(t, err)
+	account, xpub, err := hd.FromPhrase([]byte(strings.Repeat("abandon ", 11)+"about"), nil, path)
+	must(t, err)
+	scalar, err := hex.DecodeString("1ab42cc412b618bdea3a599e3c9bae199ebf030895b039e9db1e30dafb12b727") // its child 0/0
+	must(t, err)
+	child, err := hd.PKCS8(scalar)
+	must(t, err)
+
+	pay := sending(0, shopAddress, 1, "")
+	pay.Name, pay.From = "", importWallet(t, api, "hot", account, xpub).GetAddress()
+	walletSigns(t, api, pay)
+	importWallet(t, api, "child", child, "")
+	walletRefuses(t, api, pay, kind.InvalidArgument, "child and hot both have the address")
+	pay.Name = "hot"
+	walletSigns(t, api, pay)
 }
 
 func TestAWalletByAPI(t *testing.T) {

@@ -74,7 +74,6 @@ func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (ba
 	m, err := b.write(ctx, s, alone, w)
 	if err == nil {
 		b.plane.Logger.Info("a client took a backup", "client", c.ID, "index", m.Index)
-		b.wallets.BackedUp(ctx, m.Index)
 		if b.taken != nil {
 			b.taken()
 		}

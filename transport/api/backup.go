@@ -25,7 +25,7 @@ func (s clusterServer) SaveBackup(_ *vaultpb.SaveBackupRequest, stream grpc.Serv
 		if err != nil {
 			return nil, err
 		}
-		return nil, stream.Send(&vaultpb.SaveBackupReply{Index: saved.Index})
+		return nil, stream.Send(&vaultpb.SaveBackupReply{Index: saved.Index, NewWallets: s.vault.Wallets.NewIn(saved.Index)})
 	})
 	return err
 }

@@ -134,6 +134,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Issuers_RevokeIssued_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Issuers_GetPublished_FullMethodName:       {CostOf: costOfPublished, Anonymous: true, Relayed: true},
 
+	vaultpb.Wallets_ConfirmWalletBackup_FullMethodName: {Cost: pipeline.Heavy},
+
 	vaultpb.Wallets_CreateWallet_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Wallets_GetWallet_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Wallets_ListWallets_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},

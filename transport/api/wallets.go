@@ -77,6 +77,15 @@ func (s walletsServer) SetWalletRules(ctx context.Context, r *vaultpb.SetWalletR
 	})
 }
 
+// ConfirmWalletBackup implements vaultpb.WalletsServer.
+func (s walletsServer) ConfirmWalletBackup(ctx context.Context, r *vaultpb.ConfirmWalletBackupRequest) (
+	*vaultpb.ConfirmWalletBackupReply, error,
+) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ConfirmWalletBackupReply, error) {
+		return &vaultpb.ConfirmWalletBackupReply{}, s.vault.Wallets.ConfirmBackup(ctx, c, r.GetBackupIndex())
+	})
+}
+
 // ReleaseWallet implements vaultpb.WalletsServer.
 func (s walletsServer) ReleaseWallet(ctx context.Context, r *vaultpb.ReleaseWalletRequest) (*vaultpb.WalletReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.WalletReply, error) {

@@ -17,6 +17,13 @@ const backupSilence = 2 * time.Minute
 // SaveBackup writes a backup of the cluster to w, and returns the log index that it reflects. Another node is called as long as none has sent anything; after that
 // the backup fails with its node, and what was written is worth nothing. Config.Timeout does not bound it, but ctx does.
 func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (index uint64, err error) {
+	last, err := c.FetchBackup(ctx, w)
+	return last.GetIndex(), err
+}
+
+// FetchBackup is SaveBackup, but returns the node's last message. If that has NewWallets, call ConfirmWalletBackup once the backup is
+// stored: until then, those wallets warn that they are in no backup.
+func (c *Client) FetchBackup(ctx context.Context, w io.Writer) (last *vaultpb.SaveBackupReply, err error) {
 	begun := false
 	err = c.renewing(ctx, func(*caller) error {
 		if begun {
@@ -27,7 +34,7 @@ func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (index uint64, err
 			return ErrClosed
 		}
 		for _, e := range order {
-			index, begun, err = c.saveBackup(ctx, e, w)
+			last, begun, err = c.saveBackup(ctx, e, w)
 			if err == nil || begun || ctx.Err() != nil || !another(e, err) {
 				return err
 			}
@@ -35,10 +42,10 @@ func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (index uint64, err
 		}
 		return seen.err()
 	})
-	return index, err
+	return last, err
 }
 
-func (c *Client) saveBackup(ctx context.Context, e *endpoint, w io.Writer) (index uint64, begun bool, err error) {
+func (c *Client) saveBackup(ctx context.Context, e *endpoint, w io.Writer) (last *vaultpb.SaveBackupReply, begun bool, err error) {
 	ctx, cancel := context.WithCancelCause(c.demanding(ctx, vaultpb.Cluster_SaveBackup_FullMethodName))
 	defer cancel(nil)
 	silent := kind.New(kind.Unavailable, fmt.Sprintf("the node sent nothing for %v", backupSilence), nil)
@@ -54,16 +61,16 @@ func (c *Client) saveBackup(ctx context.Context, e *endpoint, w io.Writer) (inde
 		if len(piece.GetData()) > 0 {
 			begun = true
 			if _, err := w.Write(piece.GetData()); err != nil {
-				return 0, begun, err
+				return nil, begun, err
 			}
 		}
-		index = piece.GetIndex()
+		last = piece
 		c.saw(nil, piece, nil)
 		watchdog.Reset(backupSilence)
 	}
 	switch {
-	case errors.Is(err, io.EOF) && index > 0:
-		return index, begun, nil
+	case errors.Is(err, io.EOF) && last.GetIndex() > 0:
+		return last, begun, nil
 	case errors.Is(err, io.EOF):
 		err = kind.New(kind.Unavailable, "the node ended the backup before its end", nil)
 	case context.Cause(ctx) == silent:
@@ -71,5 +78,5 @@ func (c *Client) saveBackup(ctx context.Context, e *endpoint, w io.Writer) (inde
 	default:
 		err = e.explained(kind.Received(err))
 	}
-	return 0, begun, err
+	return nil, begun, err
 }

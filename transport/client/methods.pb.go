@@ -622,6 +622,12 @@ func (c *Client) ReleaseWallet(ctx context.Context, in *vaultpb.ReleaseWalletReq
 	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_ReleaseWallet_FullMethodName, in, opts)
 }
 
+// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
+// permission cluster.backup.
+func (c *Client) ConfirmWalletBackup(ctx context.Context, in *vaultpb.ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*vaultpb.ConfirmWalletBackupReply, error) {
+	return invoke[vaultpb.ConfirmWalletBackupReply](ctx, c, vaultpb.Wallets_ConfirmWalletBackup_FullMethodName, in, opts)
+}
+
 // SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
 // is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
 // it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.

@@ -5252,15 +5252,16 @@ var Issuers_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Wallets_CreateWallet_FullMethodName     = "/conclave.vault.v1.Wallets/CreateWallet"
-	Wallets_GetWallet_FullMethodName        = "/conclave.vault.v1.Wallets/GetWallet"
-	Wallets_ListWallets_FullMethodName      = "/conclave.vault.v1.Wallets/ListWallets"
-	Wallets_GetWalletAddress_FullMethodName = "/conclave.vault.v1.Wallets/GetWalletAddress"
-	Wallets_SetWalletRules_FullMethodName   = "/conclave.vault.v1.Wallets/SetWalletRules"
-	Wallets_ReleaseWallet_FullMethodName    = "/conclave.vault.v1.Wallets/ReleaseWallet"
-	Wallets_SignTransaction_FullMethodName  = "/conclave.vault.v1.Wallets/SignTransaction"
-	Wallets_CheckTransaction_FullMethodName = "/conclave.vault.v1.Wallets/CheckTransaction"
-	Wallets_WalletHistory_FullMethodName    = "/conclave.vault.v1.Wallets/WalletHistory"
+	Wallets_CreateWallet_FullMethodName        = "/conclave.vault.v1.Wallets/CreateWallet"
+	Wallets_GetWallet_FullMethodName           = "/conclave.vault.v1.Wallets/GetWallet"
+	Wallets_ListWallets_FullMethodName         = "/conclave.vault.v1.Wallets/ListWallets"
+	Wallets_GetWalletAddress_FullMethodName    = "/conclave.vault.v1.Wallets/GetWalletAddress"
+	Wallets_SetWalletRules_FullMethodName      = "/conclave.vault.v1.Wallets/SetWalletRules"
+	Wallets_ReleaseWallet_FullMethodName       = "/conclave.vault.v1.Wallets/ReleaseWallet"
+	Wallets_ConfirmWalletBackup_FullMethodName = "/conclave.vault.v1.Wallets/ConfirmWalletBackup"
+	Wallets_SignTransaction_FullMethodName     = "/conclave.vault.v1.Wallets/SignTransaction"
+	Wallets_CheckTransaction_FullMethodName    = "/conclave.vault.v1.Wallets/CheckTransaction"
+	Wallets_WalletHistory_FullMethodName       = "/conclave.vault.v1.Wallets/WalletHistory"
 )
 
 // WalletsClient is the client API for Wallets service.
@@ -5282,6 +5283,9 @@ type WalletsClient interface {
 	SetWalletRules(ctx context.Context, in *SetWalletRulesRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
 	ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
+	// permission cluster.backup.
+	ConfirmWalletBackup(ctx context.Context, in *ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*ConfirmWalletBackupReply, error)
 	// SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
 	// is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
 	// it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.
@@ -5360,6 +5364,16 @@ func (c *walletsClient) ReleaseWallet(ctx context.Context, in *ReleaseWalletRequ
 	return out, nil
 }
 
+func (c *walletsClient) ConfirmWalletBackup(ctx context.Context, in *ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*ConfirmWalletBackupReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmWalletBackupReply)
+	err := c.cc.Invoke(ctx, Wallets_ConfirmWalletBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *walletsClient) SignTransaction(ctx context.Context, in *SignTransactionRequest, opts ...grpc.CallOption) (*SignTransactionReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignTransactionReply)
@@ -5409,6 +5423,9 @@ type WalletsServer interface {
 	SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error)
 	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
 	ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error)
+	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
+	// permission cluster.backup.
+	ConfirmWalletBackup(context.Context, *ConfirmWalletBackupRequest) (*ConfirmWalletBackupReply, error)
 	// SignTransaction signs a transaction or a message that the wallet's rules allow. What it can spend is committed before the signature
 	// is returned. A call may be repeated: the same transaction counts once. The reason of a refusal is DENIED if the rules do not allow
 	// it, BUDGET if a limit for the period is used up, and NEEDS_APPROVAL if it waits for approvers.
@@ -5444,6 +5461,9 @@ func (UnimplementedWalletsServer) SetWalletRules(context.Context, *SetWalletRule
 }
 func (UnimplementedWalletsServer) ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseWallet not implemented")
+}
+func (UnimplementedWalletsServer) ConfirmWalletBackup(context.Context, *ConfirmWalletBackupRequest) (*ConfirmWalletBackupReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmWalletBackup not implemented")
 }
 func (UnimplementedWalletsServer) SignTransaction(context.Context, *SignTransactionRequest) (*SignTransactionReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignTransaction not implemented")
@@ -5583,6 +5603,24 @@ func _Wallets_ReleaseWallet_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Wallets_ConfirmWalletBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmWalletBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).ConfirmWalletBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_ConfirmWalletBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).ConfirmWalletBackup(ctx, req.(*ConfirmWalletBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Wallets_SignTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SignTransactionRequest)
 	if err := dec(in); err != nil {
@@ -5667,6 +5705,10 @@ var Wallets_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReleaseWallet",
 			Handler:    _Wallets_ReleaseWallet_Handler,
+		},
+		{
+			MethodName: "ConfirmWalletBackup",
+			Handler:    _Wallets_ConfirmWalletBackup_Handler,
 		},
 		{
 			MethodName: "SignTransaction",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -223,27 +222,4 @@ func (k *Keeper) Order(ctx context.Context, c policy.Principal, id fsm.RequestID
 		return Wallet{}, err
 	}
 	return k.Written(ctx, fsm.KeyOf(cmd))
-}
-
-// reportTime bounds how long a backup waits for its record: a cluster without a quorum needs backups most.
-const reportTime = 3 * time.Second
-
-// BackedUp records that the wallets of the state at an index are in a backup. If that fails, they go on warning.
-func (k *Keeper) BackedUp(ctx context.Context, index uint64) {
-	if len(k.plane.State().Wallets().FirstIn(index)) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, reportTime)
-		defer cancel()
-		if err := k.plane.Tell(ctx, fsm.RecordWalletBackup{Index: index}); err != nil {
-			k.plane.Logger.Warn("could not record that wallets are in a backup", "index", index, "err", err)
-			return
-		}
-	}
-	k.backup.Store(index)
-}
-
-// NoteBackup is BackedUp for the latest backup that this node has made by itself. It never blocks.
-func (k *Keeper) NoteBackup(index uint64) {
-	if index > k.backup.Load() {
-		k.plane.Once(&k.reporting, func(ctx context.Context) { k.BackedUp(ctx, index) })
-	}
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/backup"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -46,7 +49,7 @@ backup verify.`,
 			if err := vacant(args[0]); err != nil {
 				return err
 			}
-			if err := env.Create(args[0], func(w io.Writer) error { _, err := save(cmd, env, w); return err }); err != nil {
+			if _, err := save(cmd, env, args[0]); err != nil {
 				return err
 			}
 			if info, err := os.Stat(args[0]); err == nil && !info.Mode().IsRegular() {
@@ -73,21 +76,47 @@ func saveToPipe(cmd *cobra.Command, env *cli.Env) error {
 		return kind.New(kind.InvalidArgument, "a backup cannot be written to a terminal", map[string]string{kind.MetaTry: "conclave " +
 			"backup save FILE   (or use - and pipe it to a program)"})
 	}
-	index, err := save(cmd, env, cmd.OutOrStdout())
+	index, err := save(cmd, env, standardStream)
 	if err == nil {
 		fmt.Fprintf(env.Stderr(), "saved the cluster as of index %d\n", index)
 	}
 	return err
 }
 
-func save(cmd *cobra.Command, env *cli.Env, w io.Writer) (uint64, error) {
+func save(cmd *cobra.Command, env *cli.Env, path string) (uint64, error) {
 	c, err := env.Client()
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	return c.SaveBackup(cmd.Context(), &counted{Writer: w, tell: progress(env.Stderr())})
+	return store(cmd, env, c, path)
 }
+
+// store writes a backup to a new file or to stdout. Only when that has succeeded does the cluster learn that its wallets are in one.
+func store(cmd *cobra.Command, env *cli.Env, c *client.Client, path string) (index uint64, err error) {
+	var last *vaultpb.SaveBackupReply
+	fetch := func(w io.Writer) (err error) {
+		last, err = c.FetchBackup(cmd.Context(), &counted{Writer: w, tell: progress(env.Stderr())})
+		return err
+	}
+	if path == standardStream {
+		err = fetch(cmd.OutOrStdout())
+	} else {
+		err = env.Create(path, fetch)
+	}
+	if err != nil || !last.GetNewWallets() {
+		return last.GetIndex(), err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), confirmTime)
+	defer cancel()
+	if _, err := c.ConfirmWalletBackup(ctx, &vaultpb.ConfirmWalletBackupRequest{BackupIndex: last.GetIndex()}); err != nil {
+		env.Say("warning: the backup is saved, but the cluster could not record that, so its new wallets go on warning: %v", err)
+	}
+	return last.GetIndex(), nil
+}
+
+// confirmTime bounds the wait for a cluster that may have no quorum.
+const confirmTime = 10 * time.Second
 
 // counted tells now and then how much went through.
 type counted struct {

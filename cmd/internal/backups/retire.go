@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"time"
@@ -90,10 +89,7 @@ func await(ctx context.Context, env *cli.Env, c *client.Client, reached func(fsm
 // retire gives the order, with a backup that is whole and opens with the new shares.
 func retire(cmd *cobra.Command, env *cli.Env, c *client.Client, s *vaultpb.StatusReply, file string) error {
 	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
-		if err := env.Create(file, func(w io.Writer) error {
-			_, err := c.SaveBackup(cmd.Context(), &counted{Writer: w, tell: progress(env.Stderr())})
-			return err
-		}); err != nil {
+		if _, err := store(cmd, env, c, file); err != nil {
 			return err
 		}
 	}
