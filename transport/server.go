@@ -39,7 +39,7 @@ func New(cfg pipeline.Config, health *Health) *Server {
 		},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},
 		pipeline.Route{Prefix: console.Prefix, Handler: web, Refuse: web.Refuse, Authorization: web.Authorization, Linkable: true},
-		aws.XKS(p, s.fleet), aws.KMS(p), tang.Route(p),
+		aws.XKS(p, cfg.Vault.Control.State, s.fleet), aws.KMS(p, cfg.Vault.Control.State), tang.Route(p),
 		pipeline.Route{Prefix: "/", Handler: s.pages(), Refuse: rest.Refuse, Probe: isHealthCheck},
 	))
 	if cfg.TangListener != nil {

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/google/uuid"
-	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -35,30 +33,43 @@ func byID(id string) reference {
 	return reference{id: strings.ToLower(id)}
 }
 
-// key is what never changes about a key, since names and ids are not reused.
+// key is what a protocol must know of a key before it calls the API.
 type key struct {
 	id, name  string
 	algorithm hsm.Algorithm
 	derived   bool
-	// primary is the version that was seen last. It is only a guess.
-	primary atomic.Uint32
+	// primary is only a guess, because this node may be behind.
+	primary uint32
 }
-
-// cachedKeys bounds a protocol's cache. A key beyond it costs one more call.
-const cachedKeys = 8192
 
 // catalog finds keys.
 type catalog struct {
 	keys  vaultpb.KeysClient
-	cache *lru.Cache[reference, *key]
+	state func() *fsm.State
 }
 
-func newCatalog(conn grpc.ClientConnInterface) catalog {
-	cache, err := lru.New[reference, *key](cachedKeys)
-	if err != nil {
-		panic(err) // of a constant size
+func newCatalog(conn grpc.ClientConnInterface, state func() *fsm.State) catalog {
+	return catalog{vaultpb.NewKeysClient(conn), state}
+}
+
+// local looks a key up in this node's state, whoever calls. It returns nil if the node does not know it yet.
+func (c catalog) local(ref reference) *fsm.Key {
+	if ref.id != "" {
+		return c.state().KeyRecordByID(fsm.KeyID(ref.id))
 	}
-	return catalog{vaultpb.NewKeysClient(conn), cache}
+	return c.state().KeyRecord(fsm.KeyName(ref.name))
+}
+
+// find returns a key without checking the caller's rights, if this node knows it. The use itself is then what the API refuses and logs.
+func (c catalog) find(ctx context.Context, u use) (*key, error) {
+	if k := c.local(u.key); k != nil && !k.Destroyed() {
+		return &key{string(k.ID), string(k.Name), hsm.Algorithm(k.Algorithm), k.Derivation != fsm.DerivationNone, uint32(k.Primary)}, nil
+	}
+	k, err := c.resolve(ctx, u.key, u.bound)
+	if err != nil {
+		return nil, err
+	}
+	return &key{k.GetId(), k.GetName(), hsm.Algorithm(k.GetAlgorithm()), k.GetDerived(), k.GetPrimaryVersion()}, nil
 }
 
 // errNoKey is one answer for a key that does not exist, is destroyed, or is not the caller's to know.
@@ -68,6 +79,9 @@ var errNoKey = kind.New(kind.NotFound, "there is no such key, or you have no per
 func (c catalog) resolve(ctx context.Context, ref reference, bound map[string]string) (*vaultpb.ResolveKeyReply, error) {
 	if ref == (reference{}) {
 		return nil, errNoKey
+	}
+	if k := c.local(ref); k != nil { // the usage log files a refusal under the key's name
+		ref = reference{name: string(k.Name)}
 	}
 	found, err := c.keys.ResolveKey(ctx, &vaultpb.ResolveKeyRequest{Name: ref.name, Id: ref.id, Context: bound})
 	if k := kind.Of(err); k == kind.Denied || k == kind.NotFound || err == nil && fsm.StateNamed(found.GetState()).Destroyed() {
@@ -85,20 +99,14 @@ type use struct {
 	explain func(err error, now *vaultpb.ResolveKeyReply, action fsm.Action) error
 }
 
-// with calls do with the key of a use. The cache is shared by all callers, so do must call the API before it succeeds. If it fails,
-// the key is resolved again: only a caller who may know the key hears more than errNoKey.
+// with calls do with the key of a use. Finding it takes no right, so do must call the API before it succeeds. If it fails,
+// the key is resolved as the caller: only a caller who may know the key hears more than errNoKey.
 func (c catalog) with(ctx context.Context, u use, do func(*key) error) error {
-	k, cached := c.cache.Get(u.key)
-	if !cached {
-		found, err := c.resolve(ctx, u.key, u.bound)
-		if err != nil {
-			return err
-		}
-		k = &key{id: found.GetId(), name: found.GetName(), algorithm: hsm.Algorithm(found.GetAlgorithm()), derived: found.GetDerived()}
-		k.primary.Store(found.GetPrimaryVersion())
-		c.cache.Add(u.key, k)
+	k, err := c.find(ctx, u)
+	if err != nil {
+		return err
 	}
-	err := do(k)
+	err = do(k)
 	if _, named := errors.AsType[*exception](err); !named && !slices.Contains(aboutTheKey, kind.Of(err)) {
 		return err
 	}

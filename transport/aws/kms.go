@@ -45,11 +45,11 @@ type kms struct {
 	crypto   vaultpb.CryptoClient
 }
 
-// KMS returns the route of the AWS KMS JSON API.
-func KMS(p *pipeline.Pipeline) pipeline.Route {
+// KMS returns the route of the AWS KMS JSON API. state returns this node's current state.
+func KMS(p *pipeline.Pipeline, state func() *fsm.State) pipeline.Route {
 	return pipeline.Direct(
 		func(r *http.Request) bool { return r.Header.Get(targetHeader) != "" },
-		&kms{p, newCatalog(p.Client()), vaultpb.NewCryptoClient(p.Client())},
+		&kms{p, newCatalog(p.Client(), state), vaultpb.NewCryptoClient(p.Client())},
 	)
 }
 

@@ -58,11 +58,11 @@ type xks struct {
 
 // XKS returns the route of the external key store proxy API. fleet lists the nodes that use keys, this one first, or says with an error
 // of package kind why this one cannot. The route takes every path with /kms/xks/ in it, so that a wrong one gets the protocol's error.
-func XKS(p *pipeline.Pipeline, fleet func() ([]Node, error)) pipeline.Route {
+func XKS(p *pipeline.Pipeline, state func() *fsm.State, fleet func() ([]Node, error)) pipeline.Route {
 	conn := p.Client()
 	return pipeline.Direct(
 		func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/kms/xks/") },
-		&xks{p, newCatalog(conn), vaultpb.NewCryptoClient(conn), vaultpb.NewLoginsClient(conn), fleet},
+		&xks{p, newCatalog(conn, state), vaultpb.NewCryptoClient(conn), vaultpb.NewLoginsClient(conn), fleet},
 	)
 }
 
@@ -106,7 +106,8 @@ func parseXKSPath(path string) (op xksOperation, keyID string, err error) {
 	rest, ofKey := strings.CutPrefix(path, XKSPath+"/keys/")
 	keyID, name, _ := strings.Cut(rest, "/")
 	if op = xksKeyOperations[name]; !ofKey || op == nil || keyID == "" {
-		return nil, "", raise(invalidURIPath, "the paths are %[1]s/health and %[1]s/keys/ID/metadata, encrypt or decrypt", XKSPath)
+		return nil, "", raise(invalidURIPath, "the paths are %[1]s/health and %[1]s/keys/ID/metadata, encrypt or decrypt; "+
+			"leave the path prefix empty", XKSPath)
 	}
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._"
 	if len(keyID) > maxExternalKeyID || strings.Trim(keyID, alphabet) != "" {

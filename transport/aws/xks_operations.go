@@ -162,22 +162,21 @@ func (x *xks) encrypt(ctx context.Context, q *xksRequest) (any, error) {
 	return c, err
 }
 
-// seal encrypts with the primary version. The associated data must name that version beforehand, so after a rotation the first
-// result is discarded. The request's deadline ends the loop, if rotations do not.
+// seal encrypts with the primary version. The associated data must name that version beforehand, so a result that races with a
+// rotation is discarded. The request's deadline ends the loop, if rotations do not.
 func (x *xks) seal(ctx context.Context, k *key, q *xksRequest) (*xksCiphertext, error) {
 	for ctx.Err() == nil {
-		guess := k.primary.Load()
-		metadata := metadataOf(guess)
+		metadata := metadataOf(k.primary)
 		reply, err := x.crypto.Encrypt(ctx, &vaultpb.EncryptRequest{Name: k.name, Plaintext: q.Plaintext, Bare: bare(q.AssociatedData, metadata)})
 		if err != nil {
 			return nil, err
 		}
-		if reply.GetVersion() == guess {
+		if reply.GetVersion() == k.primary {
 			all := reply.GetCiphertext()
 			tag := len(all) - hsm.TagSize
 			return &xksCiphertext{IV: all[:hsm.NonceSize], Ciphertext: all[hsm.NonceSize:tag], Tag: all[tag:], Version: metadata}, nil
 		}
-		k.primary.Store(reply.GetVersion())
+		k.primary = reply.GetVersion()
 	}
 	return nil, ctx.Err()
 }

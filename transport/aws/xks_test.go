@@ -130,7 +130,7 @@ func TestXKSReportsRightsAsUsages(t *testing.T) {
 		}
 	}
 	other := f.as(&vaultpb.CreateTokenRequest{Name: "other"})
-	for _, name := range []string{"encrypts", "signs", "absent", "-"} { // the first two are in the node's cache
+	for _, name := range []string{"encrypts", "signs", "absent", "-"} { // the first two exist
 		other.xks(keyPath(name, "encrypt"), sealing, 404, "KeyNotFoundException")
 		other.xks(keyPath(name, "metadata"), metadata, 404, "KeyNotFoundException")
 	}
@@ -167,6 +167,9 @@ func TestXKSRefusesBadRequests(t *testing.T) {
 	for _, path := range []string{"/invalid" + health, "//invalid" + health, "/kms/xks/v2/health", keyPath("k", "sign"), keyPath("a/b",
 		"encrypt")} {
 		f.xks(path, sealing, 404, "InvalidUriPathException")
+	}
+	if o := f.xks("/example/uri/path/prefix"+health, metadata, 404, "InvalidUriPathException"); !strings.Contains(fmt.Sprint(o), "prefix") {
+		t.Errorf("the answer does not name the cause: %v", o)
 	}
 	f.tamper = func(r *http.Request) { r.Method = http.MethodGet }
 	f.xks(health, metadata, 405, invalid)
