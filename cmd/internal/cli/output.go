@@ -327,12 +327,15 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class", " trust", " provider"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
 		return ""
 	}
+	if kind.Of(err) == kind.AlreadyExists && cmd.Flags().Lookup("returning") != nil { // the error says when the name can be used again
+		return ""
+	}
 	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " pki deny") || strings.HasSuffix(path, " pki distrust")) {
 		return "conclave pki trusted"
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
-		case "node", "class", "ca", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider":
+		case "node", "class", "ca", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider", "credential", "tang":
 			return group.CommandPath() + " list"
 		case "ceremony", "factor": // there has been none
 			return ""

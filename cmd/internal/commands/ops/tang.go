@@ -54,12 +54,16 @@ login, so the keys serve nothing else, and answer only the networks given here. 
 			if err != nil {
 				return err
 			}
-			if networks = policy.NormalNetworks(networks); len(networks) == 0 {
+			networks = policy.NormalNetworks(networks)
+			loopback := len(networks) == 0
+			if loopback {
 				networks = []string{"127.0.0.0/8", "::1/128"}
-				e.Say("warning: the keys answer only loopback addresses; a machine elsewhere needs keys created with --from NETWORK")
 			}
 			if err := createTang(cmd.Context(), c, name, class, networks); err != nil {
 				return err
+			}
+			if loopback {
+				e.Say("warning: the keys answer only loopback addresses; a machine elsewhere needs keys created with --from NETWORK")
 			}
 			return showTang(cmd.Context(), e, c, name)
 		}),
