@@ -1183,6 +1183,910 @@ func (x *RotateKeyRequest) GetSuspended() bool {
 	return false
 }
 
+// ObjectContent says what the secret of a KMIP object is. It never changes.
+type ObjectContent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Type          uint32                 `protobuf:"varint,1,opt,name=type,proto3" json:"type,omitempty"`                               // Object Type: 2 for a symmetric key, 7 for secret data
+	Format        uint32                 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`                           // Key Format Type
+	Algorithm     uint32                 `protobuf:"varint,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`                     // Cryptographic Algorithm: 3 for AES; 0: none
+	Bits          uint32                 `protobuf:"varint,4,opt,name=bits,proto3" json:"bits,omitempty"`                               // Cryptographic Length; 0: none
+	UsageMask     uint32                 `protobuf:"varint,5,opt,name=usage_mask,json=usageMask,proto3" json:"usage_mask,omitempty"`    // Cryptographic Usage Mask
+	SecretType    uint32                 `protobuf:"varint,6,opt,name=secret_type,json=secretType,proto3" json:"secret_type,omitempty"` // Secret Data Type
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectContent) Reset() {
+	*x = ObjectContent{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectContent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectContent) ProtoMessage() {}
+
+func (x *ObjectContent) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectContent.ProtoReflect.Descriptor instead.
+func (*ObjectContent) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ObjectContent) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *ObjectContent) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *ObjectContent) GetAlgorithm() uint32 {
+	if x != nil {
+		return x.Algorithm
+	}
+	return 0
+}
+
+func (x *ObjectContent) GetBits() uint32 {
+	if x != nil {
+		return x.Bits
+	}
+	return 0
+}
+
+func (x *ObjectContent) GetUsageMask() uint32 {
+	if x != nil {
+		return x.UsageMask
+	}
+	return 0
+}
+
+func (x *ObjectContent) GetSecretType() uint32 {
+	if x != nil {
+		return x.SecretType
+	}
+	return 0
+}
+
+// ObjectAttribute is one instance of an attribute that a client has set.
+type ObjectAttribute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // tells instances of one name apart
+	Type          uint32                 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`   // TTLV item type: 7 for text
+	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`  // TTLV item value; for the attribute Name, the text of the name
+	Uri           bool                   `protobuf:"varint,5,opt,name=uri,proto3" json:"uri,omitempty"`     // the attribute Name holds a URI
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectAttribute) Reset() {
+	*x = ObjectAttribute{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectAttribute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectAttribute) ProtoMessage() {}
+
+func (x *ObjectAttribute) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectAttribute.ProtoReflect.Descriptor instead.
+func (*ObjectAttribute) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ObjectAttribute) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ObjectAttribute) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ObjectAttribute) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *ObjectAttribute) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *ObjectAttribute) GetUri() bool {
+	if x != nil {
+		return x.Uri
+	}
+	return false
+}
+
+// Object is a KMIP object, without its secret.
+type Object struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Content       *ObjectContent         `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // as clients see it: pre-active, active, deactivated, compromised or destroyed
+	Attributes    []*ObjectAttribute     `protobuf:"bytes,3,rep,name=attributes,proto3" json:"attributes,omitempty"`
+	Registered    bool                   `protobuf:"varint,4,opt,name=registered,proto3" json:"registered,omitempty"` // a client supplied the secret
+	Digest        []byte                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`          // SHA-256 of the secret; empty if it was registered
+	ActivateAt    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=activate_at,json=activateAt,proto3" json:"activate_at,omitempty"`
+	DeactivateAt  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deactivate_at,json=deactivateAt,proto3" json:"deactivate_at,omitempty"`
+	DestroyedAt   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=destroyed_at,json=destroyedAt,proto3" json:"destroyed_at,omitempty"` // when a client destroyed it
+	ChangedAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
+	Revision      uint64                 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"` // changes with the attributes and dates
+	Replaces      string                 `protobuf:"bytes,11,opt,name=replaces,proto3" json:"replaces,omitempty"`  // identifier of the object that this one replaces
+	ReplacedBy    string                 `protobuf:"bytes,12,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Object) Reset() {
+	*x = Object{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Object) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Object) ProtoMessage() {}
+
+func (x *Object) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Object.ProtoReflect.Descriptor instead.
+func (*Object) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Object) GetContent() *ObjectContent {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *Object) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Object) GetAttributes() []*ObjectAttribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *Object) GetRegistered() bool {
+	if x != nil {
+		return x.Registered
+	}
+	return false
+}
+
+func (x *Object) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *Object) GetActivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ActivateAt
+	}
+	return nil
+}
+
+func (x *Object) GetDeactivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeactivateAt
+	}
+	return nil
+}
+
+func (x *Object) GetDestroyedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DestroyedAt
+	}
+	return nil
+}
+
+func (x *Object) GetChangedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ChangedAt
+	}
+	return nil
+}
+
+func (x *Object) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Object) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *Object) GetReplacedBy() string {
+	if x != nil {
+		return x.ReplacedBy
+	}
+	return ""
+}
+
+type CreateObjectRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	RequestId        string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Folder           string                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"` // empty: the folder in which the caller's grants allow it
+	Content          *ObjectContent         `protobuf:"bytes,3,opt,name=content,proto3" json:"content,omitempty"`
+	Secret           []byte                 `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"` // empty: the node generates content.bits random bits
+	Attributes       []*ObjectAttribute     `protobuf:"bytes,5,rep,name=attributes,proto3" json:"attributes,omitempty"`
+	ActivateAt       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=activate_at,json=activateAt,proto3" json:"activate_at,omitempty"` // absent: the object is pre-active
+	DeactivateAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deactivate_at,json=deactivateAt,proto3" json:"deactivate_at,omitempty"`
+	Replaces         string                 `protobuf:"bytes,8,opt,name=replaces,proto3" json:"replaces,omitempty"`                                          // identifier of an object that loses its names to the new one, and gives it its folder and class
+	ReplacesRevision uint64                 `protobuf:"varint,9,opt,name=replaces_revision,json=replacesRevision,proto3" json:"replaces_revision,omitempty"` // if not 0, the call is refused if that object has changed since this revision
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CreateObjectRequest) Reset() {
+	*x = CreateObjectRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateObjectRequest) ProtoMessage() {}
+
+func (x *CreateObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateObjectRequest.ProtoReflect.Descriptor instead.
+func (*CreateObjectRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *CreateObjectRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *CreateObjectRequest) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *CreateObjectRequest) GetContent() *ObjectContent {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *CreateObjectRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *CreateObjectRequest) GetAttributes() []*ObjectAttribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *CreateObjectRequest) GetActivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ActivateAt
+	}
+	return nil
+}
+
+func (x *CreateObjectRequest) GetDeactivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeactivateAt
+	}
+	return nil
+}
+
+func (x *CreateObjectRequest) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *CreateObjectRequest) GetReplacesRevision() uint64 {
+	if x != nil {
+		return x.ReplacesRevision
+	}
+	return 0
+}
+
+type ObjectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // the object's identifier, or the name of its key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectRequest) Reset() {
+	*x = ObjectRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectRequest) ProtoMessage() {}
+
+func (x *ObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectRequest.ProtoReflect.Descriptor instead.
+func (*ObjectRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ObjectRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+type ObjectReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           *Key                   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // its id is the object's identifier
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectReply) Reset() {
+	*x = ObjectReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectReply) ProtoMessage() {}
+
+func (x *ObjectReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
+func (*ObjectReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ObjectReply) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ObjectReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type FetchObjectReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Content       *ObjectContent         `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchObjectReply) Reset() {
+	*x = FetchObjectReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchObjectReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchObjectReply) ProtoMessage() {}
+
+func (x *FetchObjectReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchObjectReply.ProtoReflect.Descriptor instead.
+func (*FetchObjectReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *FetchObjectReply) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *FetchObjectReply) GetContent() *ObjectContent {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *FetchObjectReply) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *FetchObjectReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// LocateObjectsRequest chooses the objects that match every field that is set.
+type LocateObjectsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Type          uint32                 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"`
+	Algorithm     uint32                 `protobuf:"varint,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	Bits          uint32                 `protobuf:"varint,4,opt,name=bits,proto3" json:"bits,omitempty"`
+	UsageMask     uint32                 `protobuf:"varint,5,opt,name=usage_mask,json=usageMask,proto3" json:"usage_mask,omitempty"` // all of these bits
+	State         string                 `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
+	CreatedFrom   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=created_from,json=createdFrom,proto3" json:"created_from,omitempty"`
+	CreatedUntil  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_until,json=createdUntil,proto3" json:"created_until,omitempty"`
+	Attributes    []*ObjectAttribute     `protobuf:"bytes,9,rep,name=attributes,proto3" json:"attributes,omitempty"` // each of these values, at any index
+	Offset        uint32                 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`       // matches to skip
+	Limit         uint32                 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`         // 0: all; the call fails if it would return more than 100,000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocateObjectsRequest) Reset() {
+	*x = LocateObjectsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocateObjectsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocateObjectsRequest) ProtoMessage() {}
+
+func (x *LocateObjectsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocateObjectsRequest.ProtoReflect.Descriptor instead.
+func (*LocateObjectsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *LocateObjectsRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *LocateObjectsRequest) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *LocateObjectsRequest) GetAlgorithm() uint32 {
+	if x != nil {
+		return x.Algorithm
+	}
+	return 0
+}
+
+func (x *LocateObjectsRequest) GetBits() uint32 {
+	if x != nil {
+		return x.Bits
+	}
+	return 0
+}
+
+func (x *LocateObjectsRequest) GetUsageMask() uint32 {
+	if x != nil {
+		return x.UsageMask
+	}
+	return 0
+}
+
+func (x *LocateObjectsRequest) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *LocateObjectsRequest) GetCreatedFrom() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedFrom
+	}
+	return nil
+}
+
+func (x *LocateObjectsRequest) GetCreatedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedUntil
+	}
+	return nil
+}
+
+func (x *LocateObjectsRequest) GetAttributes() []*ObjectAttribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *LocateObjectsRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *LocateObjectsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type LocateObjectsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	Total         uint32                 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"` // all matches, regardless of offset and limit
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocateObjectsReply) Reset() {
+	*x = LocateObjectsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocateObjectsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocateObjectsReply) ProtoMessage() {}
+
+func (x *LocateObjectsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocateObjectsReply.ProtoReflect.Descriptor instead.
+func (*LocateObjectsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *LocateObjectsReply) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *LocateObjectsReply) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *LocateObjectsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type UpdateObjectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`               // see ObjectRequest
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`    // if not 0, the call is refused if the object has changed since this revision
+	Attributes    []*ObjectAttribute     `protobuf:"bytes,4,rep,name=attributes,proto3" json:"attributes,omitempty"` // all that the object is to have
+	ActivateAt    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=activate_at,json=activateAt,proto3" json:"activate_at,omitempty"`
+	DeactivateAt  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=deactivate_at,json=deactivateAt,proto3" json:"deactivate_at,omitempty"`
+	Activate      bool                   `protobuf:"varint,7,opt,name=activate,proto3" json:"activate,omitempty"` // activate it now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateObjectRequest) Reset() {
+	*x = UpdateObjectRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateObjectRequest) ProtoMessage() {}
+
+func (x *UpdateObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateObjectRequest.ProtoReflect.Descriptor instead.
+func (*UpdateObjectRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *UpdateObjectRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *UpdateObjectRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *UpdateObjectRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *UpdateObjectRequest) GetAttributes() []*ObjectAttribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *UpdateObjectRequest) GetActivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ActivateAt
+	}
+	return nil
+}
+
+func (x *UpdateObjectRequest) GetDeactivateAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeactivateAt
+	}
+	return nil
+}
+
+func (x *UpdateObjectRequest) GetActivate() bool {
+	if x != nil {
+		return x.Activate
+	}
+	return false
+}
+
+type ChangeObjectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`       // see ObjectRequest
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // for RestoreObject; recorded in the lifecycle log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeObjectRequest) Reset() {
+	*x = ChangeObjectRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeObjectRequest) ProtoMessage() {}
+
+func (x *ChangeObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeObjectRequest.ProtoReflect.Descriptor instead.
+func (*ChangeObjectRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ChangeObjectRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ChangeObjectRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ChangeObjectRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. No other protocol reads it.
 type Mount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1199,7 +2103,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +2115,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +2128,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{12}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Mount) GetFolder() string {
@@ -1286,7 +2190,7 @@ type GetMountRequest struct {
 
 func (x *GetMountRequest) Reset() {
 	*x = GetMountRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +2202,7 @@ func (x *GetMountRequest) String() string {
 func (*GetMountRequest) ProtoMessage() {}
 
 func (x *GetMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +2215,7 @@ func (x *GetMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMountRequest.ProtoReflect.Descriptor instead.
 func (*GetMountRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{13}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetMountRequest) GetFolder() string {
@@ -1338,7 +2242,7 @@ type GetMountReply struct {
 
 func (x *GetMountReply) Reset() {
 	*x = GetMountReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +2254,7 @@ func (x *GetMountReply) String() string {
 func (*GetMountReply) ProtoMessage() {}
 
 func (x *GetMountReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +2267,7 @@ func (x *GetMountReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMountReply.ProtoReflect.Descriptor instead.
 func (*GetMountReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{14}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetMountReply) GetMount() *Mount {
@@ -1390,7 +2294,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +2306,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +2319,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{15}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListMountsRequest) GetPrefix() string {
@@ -1443,7 +2347,7 @@ type ListMountsReply struct {
 
 func (x *ListMountsReply) Reset() {
 	*x = ListMountsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +2359,7 @@ func (x *ListMountsReply) String() string {
 func (*ListMountsReply) ProtoMessage() {}
 
 func (x *ListMountsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +2372,7 @@ func (x *ListMountsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsReply.ProtoReflect.Descriptor instead.
 func (*ListMountsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{16}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListMountsReply) GetItems() []*Mount {
@@ -1502,7 +2406,7 @@ type SetMountRequest struct {
 
 func (x *SetMountRequest) Reset() {
 	*x = SetMountRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +2418,7 @@ func (x *SetMountRequest) String() string {
 func (*SetMountRequest) ProtoMessage() {}
 
 func (x *SetMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +2431,7 @@ func (x *SetMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMountRequest.ProtoReflect.Descriptor instead.
 func (*SetMountRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{17}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetMountRequest) GetRequestId() string {
@@ -1569,7 +2473,7 @@ type UpdateKeyRequest struct {
 
 func (x *UpdateKeyRequest) Reset() {
 	*x = UpdateKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +2485,7 @@ func (x *UpdateKeyRequest) String() string {
 func (*UpdateKeyRequest) ProtoMessage() {}
 
 func (x *UpdateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +2498,7 @@ func (x *UpdateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateKeyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{18}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdateKeyRequest) GetRequestId() string {
@@ -1728,7 +2632,7 @@ type SetKeyClassRequest struct {
 
 func (x *SetKeyClassRequest) Reset() {
 	*x = SetKeyClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +2644,7 @@ func (x *SetKeyClassRequest) String() string {
 func (*SetKeyClassRequest) ProtoMessage() {}
 
 func (x *SetKeyClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +2657,7 @@ func (x *SetKeyClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKeyClassRequest.ProtoReflect.Descriptor instead.
 func (*SetKeyClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{19}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetKeyClassRequest) GetRequestId() string {
@@ -1795,7 +2699,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +2711,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +2724,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{20}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Link) GetKind() string {
@@ -1852,7 +2756,7 @@ type ChangeKeyRequest struct {
 
 func (x *ChangeKeyRequest) Reset() {
 	*x = ChangeKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +2768,7 @@ func (x *ChangeKeyRequest) String() string {
 func (*ChangeKeyRequest) ProtoMessage() {}
 
 func (x *ChangeKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +2781,7 @@ func (x *ChangeKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeKeyRequest.ProtoReflect.Descriptor instead.
 func (*ChangeKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{21}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ChangeKeyRequest) GetRequestId() string {
@@ -1941,7 +2845,7 @@ type CheckKeyChangeReply struct {
 
 func (x *CheckKeyChangeReply) Reset() {
 	*x = CheckKeyChangeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2857,7 @@ func (x *CheckKeyChangeReply) String() string {
 func (*CheckKeyChangeReply) ProtoMessage() {}
 
 func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2870,7 @@ func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckKeyChangeReply.ProtoReflect.Descriptor instead.
 func (*CheckKeyChangeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{22}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckKeyChangeReply) GetRefused() string {
@@ -2008,7 +2912,7 @@ type ResolveKeyRequest struct {
 
 func (x *ResolveKeyRequest) Reset() {
 	*x = ResolveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2924,7 @@ func (x *ResolveKeyRequest) String() string {
 func (*ResolveKeyRequest) ProtoMessage() {}
 
 func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2937,7 @@ func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ResolveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{23}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResolveKeyRequest) GetName() string {
@@ -2075,7 +2979,7 @@ type ResolveKeyReply struct {
 
 func (x *ResolveKeyReply) Reset() {
 	*x = ResolveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2991,7 @@ func (x *ResolveKeyReply) String() string {
 func (*ResolveKeyReply) ProtoMessage() {}
 
 func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +3004,7 @@ func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyReply.ProtoReflect.Descriptor instead.
 func (*ResolveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{24}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ResolveKeyReply) GetId() string {
@@ -2188,7 +3092,7 @@ type KeyReply struct {
 
 func (x *KeyReply) Reset() {
 	*x = KeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +3104,7 @@ func (x *KeyReply) String() string {
 func (*KeyReply) ProtoMessage() {}
 
 func (x *KeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +3117,7 @@ func (x *KeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyReply.ProtoReflect.Descriptor instead.
 func (*KeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{25}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *KeyReply) GetKey() *Key {
@@ -2263,7 +3167,7 @@ type StillAdmitted struct {
 
 func (x *StillAdmitted) Reset() {
 	*x = StillAdmitted{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +3179,7 @@ func (x *StillAdmitted) String() string {
 func (*StillAdmitted) ProtoMessage() {}
 
 func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +3192,7 @@ func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StillAdmitted.ProtoReflect.Descriptor instead.
 func (*StillAdmitted) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{26}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StillAdmitted) GetUser() string {
@@ -2339,6 +3243,7 @@ type Key struct {
 	Lockdown       string                 `protobuf:"bytes,46,opt,name=lockdown,proto3" json:"lockdown,omitempty"`                                     // reason of a lockdown that suspends the key regardless of its state; empty: no lockdown
 	Issues         string                 `protobuf:"bytes,47,opt,name=issues,proto3" json:"issues,omitempty"`                                         // see CreateKeyRequest
 	FirstOwner     string                 `protobuf:"bytes,48,opt,name=first_owner,json=firstOwner,proto3" json:"first_owner,omitempty"`               // the creator of the key; empty: the owner has never changed
+	Object         *Object                `protobuf:"bytes,85,opt,name=object,proto3" json:"object,omitempty"`                                         // set if the key is a KMIP object, which is handed out to clients; algorithm is then that of its protection
 	Derived        bool                   `protobuf:"varint,60,opt,name=derived,proto3" json:"derived,omitempty"`                                      // see CreateKeyRequest
 	Convergent     bool                   `protobuf:"varint,61,opt,name=convergent,proto3" json:"convergent,omitempty"`                                // see CreateKeyRequest
 	NoRotation     bool                   `protobuf:"varint,62,opt,name=no_rotation,json=noRotation,proto3" json:"no_rotation,omitempty"`              // see CreateKeyRequest
@@ -2349,7 +3254,7 @@ type Key struct {
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +3266,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +3279,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{27}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Key) GetId() string {
@@ -2552,6 +3457,13 @@ func (x *Key) GetFirstOwner() string {
 	return ""
 }
 
+func (x *Key) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
 func (x *Key) GetDerived() bool {
 	if x != nil {
 		return x.Derived
@@ -2620,7 +3532,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +3544,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +3557,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{28}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeyVersion) GetVersion() uint32 {
@@ -2843,7 +3755,7 @@ type UseLimit struct {
 
 func (x *UseLimit) Reset() {
 	*x = UseLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +3767,7 @@ func (x *UseLimit) String() string {
 func (*UseLimit) ProtoMessage() {}
 
 func (x *UseLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3780,7 @@ func (x *UseLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseLimit.ProtoReflect.Descriptor instead.
 func (*UseLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{29}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UseLimit) GetOperations() uint64 {
@@ -2915,7 +3827,7 @@ type KeyBudget struct {
 
 func (x *KeyBudget) Reset() {
 	*x = KeyBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3839,7 @@ func (x *KeyBudget) String() string {
 func (*KeyBudget) ProtoMessage() {}
 
 func (x *KeyBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3852,7 @@ func (x *KeyBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyBudget.ProtoReflect.Descriptor instead.
 func (*KeyBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{30}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeyBudget) GetLimit() *UseLimit {
@@ -3010,7 +3922,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3934,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3947,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{31}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Reserve) GetNode() string {
@@ -3071,7 +3983,7 @@ type SetBudgetRequest struct {
 
 func (x *SetBudgetRequest) Reset() {
 	*x = SetBudgetRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3995,7 @@ func (x *SetBudgetRequest) String() string {
 func (*SetBudgetRequest) ProtoMessage() {}
 
 func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +4008,7 @@ func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBudgetRequest.ProtoReflect.Descriptor instead.
 func (*SetBudgetRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{32}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetBudgetRequest) GetRequestId() string {
@@ -3142,7 +4054,7 @@ type ReleaseKeysRequest struct {
 
 func (x *ReleaseKeysRequest) Reset() {
 	*x = ReleaseKeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +4066,7 @@ func (x *ReleaseKeysRequest) String() string {
 func (*ReleaseKeysRequest) ProtoMessage() {}
 
 func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +4079,7 @@ func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{33}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReleaseKeysRequest) GetRequestId() string {
@@ -3222,7 +4134,7 @@ type OrderReply struct {
 
 func (x *OrderReply) Reset() {
 	*x = OrderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +4146,7 @@ func (x *OrderReply) String() string {
 func (*OrderReply) ProtoMessage() {}
 
 func (x *OrderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +4159,7 @@ func (x *OrderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderReply.ProtoReflect.Descriptor instead.
 func (*OrderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{34}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *OrderReply) GetIndex() uint64 {
@@ -3270,7 +4182,7 @@ type Destruction struct {
 
 func (x *Destruction) Reset() {
 	*x = Destruction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +4194,7 @@ func (x *Destruction) String() string {
 func (*Destruction) ProtoMessage() {}
 
 func (x *Destruction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +4207,7 @@ func (x *Destruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destruction.ProtoReflect.Descriptor instead.
 func (*Destruction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{35}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Destruction) GetBegunAt() *timestamppb.Timestamp {
@@ -3344,7 +4256,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3356,7 +4268,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3369,7 +4281,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{36}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Receipt) GetNode() string {
@@ -3449,7 +4361,7 @@ type Class struct {
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +4373,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +4386,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{37}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Class) GetName() string {
@@ -3664,7 +4576,7 @@ type Budget struct {
 
 func (x *Budget) Reset() {
 	*x = Budget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +4588,7 @@ func (x *Budget) String() string {
 func (*Budget) ProtoMessage() {}
 
 func (x *Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +4601,7 @@ func (x *Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Budget.ProtoReflect.Descriptor instead.
 func (*Budget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{38}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Budget) GetOperations() uint64 {
@@ -3725,7 +4637,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3737,7 +4649,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3750,7 +4662,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{39}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Approval) GetOperation() string {
@@ -3784,7 +4696,7 @@ type CreateClassRequest struct {
 
 func (x *CreateClassRequest) Reset() {
 	*x = CreateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +4708,7 @@ func (x *CreateClassRequest) String() string {
 func (*CreateClassRequest) ProtoMessage() {}
 
 func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +4721,7 @@ func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateClassRequest.ProtoReflect.Descriptor instead.
 func (*CreateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{40}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CreateClassRequest) GetRequestId() string {
@@ -3835,7 +4747,7 @@ type GetClassRequest struct {
 
 func (x *GetClassRequest) Reset() {
 	*x = GetClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +4759,7 @@ func (x *GetClassRequest) String() string {
 func (*GetClassRequest) ProtoMessage() {}
 
 func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +4772,7 @@ func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClassRequest.ProtoReflect.Descriptor instead.
 func (*GetClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetClassRequest) GetName() string {
@@ -3880,7 +4792,7 @@ type ClassReply struct {
 
 func (x *ClassReply) Reset() {
 	*x = ClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +4804,7 @@ func (x *ClassReply) String() string {
 func (*ClassReply) ProtoMessage() {}
 
 func (x *ClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4817,7 @@ func (x *ClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassReply.ProtoReflect.Descriptor instead.
 func (*ClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ClassReply) GetClass() *Class {
@@ -3930,7 +4842,7 @@ type ListClassesRequest struct {
 
 func (x *ListClassesRequest) Reset() {
 	*x = ListClassesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3942,7 +4854,7 @@ func (x *ListClassesRequest) String() string {
 func (*ListClassesRequest) ProtoMessage() {}
 
 func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3955,7 +4867,7 @@ func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesRequest.ProtoReflect.Descriptor instead.
 func (*ListClassesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
 }
 
 type ListClassesReply struct {
@@ -3968,7 +4880,7 @@ type ListClassesReply struct {
 
 func (x *ListClassesReply) Reset() {
 	*x = ListClassesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4892,7 @@ func (x *ListClassesReply) String() string {
 func (*ListClassesReply) ProtoMessage() {}
 
 func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4905,7 @@ func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesReply.ProtoReflect.Descriptor instead.
 func (*ListClassesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListClassesReply) GetItems() []*Class {
@@ -4022,7 +4934,7 @@ type UpdateClassRequest struct {
 
 func (x *UpdateClassRequest) Reset() {
 	*x = UpdateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4034,7 +4946,7 @@ func (x *UpdateClassRequest) String() string {
 func (*UpdateClassRequest) ProtoMessage() {}
 
 func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4047,7 +4959,7 @@ func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateClassRequest.ProtoReflect.Descriptor instead.
 func (*UpdateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UpdateClassRequest) GetRequestId() string {
@@ -4088,7 +5000,7 @@ type DeleteClassRequest struct {
 
 func (x *DeleteClassRequest) Reset() {
 	*x = DeleteClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4100,7 +5012,7 @@ func (x *DeleteClassRequest) String() string {
 func (*DeleteClassRequest) ProtoMessage() {}
 
 func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4113,7 +5025,7 @@ func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteClassRequest.ProtoReflect.Descriptor instead.
 func (*DeleteClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeleteClassRequest) GetRequestId() string {
@@ -4140,7 +5052,7 @@ type CheckClassRequest struct {
 
 func (x *CheckClassRequest) Reset() {
 	*x = CheckClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +5064,7 @@ func (x *CheckClassRequest) String() string {
 func (*CheckClassRequest) ProtoMessage() {}
 
 func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +5077,7 @@ func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassRequest.ProtoReflect.Descriptor instead.
 func (*CheckClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckClassRequest) GetClass() *Class {
@@ -4196,7 +5108,7 @@ type CheckClassReply struct {
 
 func (x *CheckClassReply) Reset() {
 	*x = CheckClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +5120,7 @@ func (x *CheckClassReply) String() string {
 func (*CheckClassReply) ProtoMessage() {}
 
 func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +5133,7 @@ func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassReply.ProtoReflect.Descriptor instead.
 func (*CheckClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckClassReply) GetRaised() []string {
@@ -4279,7 +5191,7 @@ type ClassEffect struct {
 
 func (x *ClassEffect) Reset() {
 	*x = ClassEffect{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4291,7 +5203,7 @@ func (x *ClassEffect) String() string {
 func (*ClassEffect) ProtoMessage() {}
 
 func (x *ClassEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4304,7 +5216,7 @@ func (x *ClassEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassEffect.ProtoReflect.Descriptor instead.
 func (*ClassEffect) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClassEffect) GetKey() string {
@@ -4348,7 +5260,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +5272,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +5285,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Barrier) GetState() string {
@@ -4416,7 +5328,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4428,7 +5340,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4441,7 +5353,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Grace) GetNode() string {
@@ -4475,7 +5387,7 @@ type GetPublicKeyRequest struct {
 
 func (x *GetPublicKeyRequest) Reset() {
 	*x = GetPublicKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +5399,7 @@ func (x *GetPublicKeyRequest) String() string {
 func (*GetPublicKeyRequest) ProtoMessage() {}
 
 func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +5412,7 @@ func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublicKeyRequest.ProtoReflect.Descriptor instead.
 func (*GetPublicKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetPublicKeyRequest) GetName() string {
@@ -4531,7 +5443,7 @@ type PublicKeyReply struct {
 
 func (x *PublicKeyReply) Reset() {
 	*x = PublicKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +5455,7 @@ func (x *PublicKeyReply) String() string {
 func (*PublicKeyReply) ProtoMessage() {}
 
 func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +5468,7 @@ func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyReply.ProtoReflect.Descriptor instead.
 func (*PublicKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PublicKeyReply) GetKey() string {
@@ -4610,7 +5522,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4622,7 +5534,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4635,7 +5547,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BatchRequest) GetItems() []*Item {
@@ -4655,7 +5567,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +5579,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +5592,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BatchReply) GetItems() []*ItemReply {
@@ -4724,7 +5636,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4736,7 +5648,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4749,7 +5661,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Item) GetId() uint64 {
@@ -4981,7 +5893,7 @@ type ItemReply struct {
 
 func (x *ItemReply) Reset() {
 	*x = ItemReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4993,7 +5905,7 @@ func (x *ItemReply) String() string {
 func (*ItemReply) ProtoMessage() {}
 
 func (x *ItemReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5006,7 +5918,7 @@ func (x *ItemReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReply.ProtoReflect.Descriptor instead.
 func (*ItemReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ItemReply) GetId() uint64 {
@@ -5219,7 +6131,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +6143,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +6156,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ItemError) GetKind() string {
@@ -5281,7 +6193,7 @@ type SignRequest struct {
 
 func (x *SignRequest) Reset() {
 	*x = SignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +6205,7 @@ func (x *SignRequest) String() string {
 func (*SignRequest) ProtoMessage() {}
 
 func (x *SignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +6218,7 @@ func (x *SignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRequest.ProtoReflect.Descriptor instead.
 func (*SignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SignRequest) GetName() string {
@@ -5359,7 +6271,7 @@ type SignReply struct {
 
 func (x *SignReply) Reset() {
 	*x = SignReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +6283,7 @@ func (x *SignReply) String() string {
 func (*SignReply) ProtoMessage() {}
 
 func (x *SignReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +6296,7 @@ func (x *SignReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignReply.ProtoReflect.Descriptor instead.
 func (*SignReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SignReply) GetKey() string {
@@ -5450,7 +6362,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +6374,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +6387,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *VerifyRequest) GetName() string {
@@ -5534,7 +6446,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +6458,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +6471,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *VerifyReply) GetValid() bool {
@@ -5615,7 +6527,7 @@ type MacRequest struct {
 
 func (x *MacRequest) Reset() {
 	*x = MacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +6539,7 @@ func (x *MacRequest) String() string {
 func (*MacRequest) ProtoMessage() {}
 
 func (x *MacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +6552,7 @@ func (x *MacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacRequest.ProtoReflect.Descriptor instead.
 func (*MacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *MacRequest) GetName() string {
@@ -5678,7 +6590,7 @@ type MacReply struct {
 
 func (x *MacReply) Reset() {
 	*x = MacReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +6602,7 @@ func (x *MacReply) String() string {
 func (*MacReply) ProtoMessage() {}
 
 func (x *MacReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +6615,7 @@ func (x *MacReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacReply.ProtoReflect.Descriptor instead.
 func (*MacReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *MacReply) GetKey() string {
@@ -5761,7 +6673,7 @@ type VerifyMacRequest struct {
 
 func (x *VerifyMacRequest) Reset() {
 	*x = VerifyMacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5773,7 +6685,7 @@ func (x *VerifyMacRequest) String() string {
 func (*VerifyMacRequest) ProtoMessage() {}
 
 func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5786,7 +6698,7 @@ func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMacRequest.ProtoReflect.Descriptor instead.
 func (*VerifyMacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *VerifyMacRequest) GetName() string {
@@ -5835,7 +6747,7 @@ type Bare struct {
 
 func (x *Bare) Reset() {
 	*x = Bare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5847,7 +6759,7 @@ func (x *Bare) String() string {
 func (*Bare) ProtoMessage() {}
 
 func (x *Bare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5860,7 +6772,7 @@ func (x *Bare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bare.ProtoReflect.Descriptor instead.
 func (*Bare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Bare) GetAssociatedData() []byte {
@@ -5885,7 +6797,7 @@ type EncryptRequest struct {
 
 func (x *EncryptRequest) Reset() {
 	*x = EncryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5897,7 +6809,7 @@ func (x *EncryptRequest) String() string {
 func (*EncryptRequest) ProtoMessage() {}
 
 func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5910,7 +6822,7 @@ func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptRequest.ProtoReflect.Descriptor instead.
 func (*EncryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EncryptRequest) GetName() string {
@@ -5963,7 +6875,7 @@ type EncryptReply struct {
 
 func (x *EncryptReply) Reset() {
 	*x = EncryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6887,7 @@ func (x *EncryptReply) String() string {
 func (*EncryptReply) ProtoMessage() {}
 
 func (x *EncryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6900,7 @@ func (x *EncryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptReply.ProtoReflect.Descriptor instead.
 func (*EncryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *EncryptReply) GetKey() string {
@@ -6051,7 +6963,7 @@ type DecryptRequest struct {
 
 func (x *DecryptRequest) Reset() {
 	*x = DecryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6975,7 @@ func (x *DecryptRequest) String() string {
 func (*DecryptRequest) ProtoMessage() {}
 
 func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6988,7 @@ func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptRequest.ProtoReflect.Descriptor instead.
 func (*DecryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DecryptRequest) GetName() string {
@@ -6134,7 +7046,7 @@ type DecryptReply struct {
 
 func (x *DecryptReply) Reset() {
 	*x = DecryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6146,7 +7058,7 @@ func (x *DecryptReply) String() string {
 func (*DecryptReply) ProtoMessage() {}
 
 func (x *DecryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6159,7 +7071,7 @@ func (x *DecryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptReply.ProtoReflect.Descriptor instead.
 func (*DecryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DecryptReply) GetKey() string {
@@ -6212,7 +7124,7 @@ type RewrapRequest struct {
 
 func (x *RewrapRequest) Reset() {
 	*x = RewrapRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6224,7 +7136,7 @@ func (x *RewrapRequest) String() string {
 func (*RewrapRequest) ProtoMessage() {}
 
 func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6237,7 +7149,7 @@ func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapRequest.ProtoReflect.Descriptor instead.
 func (*RewrapRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RewrapRequest) GetName() string {
@@ -6304,7 +7216,7 @@ type RewrapReply struct {
 
 func (x *RewrapReply) Reset() {
 	*x = RewrapReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +7228,7 @@ func (x *RewrapReply) String() string {
 func (*RewrapReply) ProtoMessage() {}
 
 func (x *RewrapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +7241,7 @@ func (x *RewrapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapReply.ProtoReflect.Descriptor instead.
 func (*RewrapReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RewrapReply) GetKey() string {
@@ -6394,7 +7306,7 @@ type GenerateDataKeyRequest struct {
 
 func (x *GenerateDataKeyRequest) Reset() {
 	*x = GenerateDataKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6406,7 +7318,7 @@ func (x *GenerateDataKeyRequest) String() string {
 func (*GenerateDataKeyRequest) ProtoMessage() {}
 
 func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6419,7 +7331,7 @@ func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyRequest.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GenerateDataKeyRequest) GetName() string {
@@ -6471,7 +7383,7 @@ type GenerateDataKeyReply struct {
 
 func (x *GenerateDataKeyReply) Reset() {
 	*x = GenerateDataKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +7395,7 @@ func (x *GenerateDataKeyReply) String() string {
 func (*GenerateDataKeyReply) ProtoMessage() {}
 
 func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +7408,7 @@ func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyReply.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GenerateDataKeyReply) GetKey() string {
@@ -6551,7 +7463,7 @@ type GetTangAdvertisementRequest struct {
 
 func (x *GetTangAdvertisementRequest) Reset() {
 	*x = GetTangAdvertisementRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +7475,7 @@ func (x *GetTangAdvertisementRequest) String() string {
 func (*GetTangAdvertisementRequest) ProtoMessage() {}
 
 func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +7488,7 @@ func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTangAdvertisementRequest.ProtoReflect.Descriptor instead.
 func (*GetTangAdvertisementRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetTangAdvertisementRequest) GetName() string {
@@ -6604,7 +7516,7 @@ type RecoverTangRequest struct {
 
 func (x *RecoverTangRequest) Reset() {
 	*x = RecoverTangRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6616,7 +7528,7 @@ func (x *RecoverTangRequest) String() string {
 func (*RecoverTangRequest) ProtoMessage() {}
 
 func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6629,7 +7541,7 @@ func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverTangRequest.ProtoReflect.Descriptor instead.
 func (*RecoverTangRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RecoverTangRequest) GetName() string {
@@ -6663,7 +7575,7 @@ type TangReply struct {
 
 func (x *TangReply) Reset() {
 	*x = TangReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6675,7 +7587,7 @@ func (x *TangReply) String() string {
 func (*TangReply) ProtoMessage() {}
 
 func (x *TangReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6688,7 +7600,7 @@ func (x *TangReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TangReply.ProtoReflect.Descriptor instead.
 func (*TangReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TangReply) GetJson() []byte {
@@ -6716,7 +7628,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6728,7 +7640,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6741,7 +7653,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AgreeRequest) GetName() string {
@@ -6780,7 +7692,7 @@ type AgreeReply struct {
 
 func (x *AgreeReply) Reset() {
 	*x = AgreeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6792,7 +7704,7 @@ func (x *AgreeReply) String() string {
 func (*AgreeReply) ProtoMessage() {}
 
 func (x *AgreeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6805,7 +7717,7 @@ func (x *AgreeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeReply.ProtoReflect.Descriptor instead.
 func (*AgreeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AgreeReply) GetKey() string {
@@ -6860,7 +7772,7 @@ type EncapsulateRequest struct {
 
 func (x *EncapsulateRequest) Reset() {
 	*x = EncapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6872,7 +7784,7 @@ func (x *EncapsulateRequest) String() string {
 func (*EncapsulateRequest) ProtoMessage() {}
 
 func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6885,7 +7797,7 @@ func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateRequest.ProtoReflect.Descriptor instead.
 func (*EncapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *EncapsulateRequest) GetName() string {
@@ -6917,7 +7829,7 @@ type EncapsulateReply struct {
 
 func (x *EncapsulateReply) Reset() {
 	*x = EncapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6929,7 +7841,7 @@ func (x *EncapsulateReply) String() string {
 func (*EncapsulateReply) ProtoMessage() {}
 
 func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6942,7 +7854,7 @@ func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateReply.ProtoReflect.Descriptor instead.
 func (*EncapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *EncapsulateReply) GetKey() string {
@@ -7006,7 +7918,7 @@ type DecapsulateRequest struct {
 
 func (x *DecapsulateRequest) Reset() {
 	*x = DecapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7018,7 +7930,7 @@ func (x *DecapsulateRequest) String() string {
 func (*DecapsulateRequest) ProtoMessage() {}
 
 func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7031,7 +7943,7 @@ func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateRequest.ProtoReflect.Descriptor instead.
 func (*DecapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DecapsulateRequest) GetName() string {
@@ -7076,7 +7988,7 @@ type DecapsulateReply struct {
 
 func (x *DecapsulateReply) Reset() {
 	*x = DecapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7088,7 +8000,7 @@ func (x *DecapsulateReply) String() string {
 func (*DecapsulateReply) ProtoMessage() {}
 
 func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7101,7 +8013,7 @@ func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateReply.ProtoReflect.Descriptor instead.
 func (*DecapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DecapsulateReply) GetKey() string {
@@ -7154,7 +8066,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7166,7 +8078,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7179,7 +8091,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
 }
 
 type StatusReply struct {
@@ -7217,7 +8129,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7229,7 +8141,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7242,7 +8154,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -7443,7 +8355,7 @@ type Alert struct {
 
 func (x *Alert) Reset() {
 	*x = Alert{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7455,7 +8367,7 @@ func (x *Alert) String() string {
 func (*Alert) ProtoMessage() {}
 
 func (x *Alert) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7468,7 +8380,7 @@ func (x *Alert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alert.ProtoReflect.Descriptor instead.
 func (*Alert) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Alert) GetName() string {
@@ -7561,7 +8473,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7573,7 +8485,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7586,7 +8498,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -7820,7 +8732,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7832,7 +8744,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7845,7 +8757,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
@@ -7893,7 +8805,7 @@ type RaiseFeatureLevelRequest struct {
 
 func (x *RaiseFeatureLevelRequest) Reset() {
 	*x = RaiseFeatureLevelRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8817,7 @@ func (x *RaiseFeatureLevelRequest) String() string {
 func (*RaiseFeatureLevelRequest) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8830,7 @@ func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RaiseFeatureLevelRequest) GetRequestId() string {
@@ -7945,7 +8857,7 @@ type RaiseFeatureLevelReply struct {
 
 func (x *RaiseFeatureLevelReply) Reset() {
 	*x = RaiseFeatureLevelReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7957,7 +8869,7 @@ func (x *RaiseFeatureLevelReply) String() string {
 func (*RaiseFeatureLevelReply) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8882,7 @@ func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelReply.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RaiseFeatureLevelReply) GetFeatureLevel() uint32 {
@@ -7998,7 +8910,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8010,7 +8922,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8023,7 +8935,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -8057,7 +8969,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8981,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8994,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -8107,7 +9019,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8119,7 +9031,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8132,7 +9044,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
 }
 
 type ListNodesReply struct {
@@ -8146,7 +9058,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +9070,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +9083,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -8221,7 +9133,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +9145,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +9158,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Node) GetId() string {
@@ -8390,7 +9302,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8402,7 +9314,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8415,7 +9327,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -8457,7 +9369,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8469,7 +9381,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8482,7 +9394,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -8511,7 +9423,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8523,7 +9435,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8536,7 +9448,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -8579,7 +9491,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8591,7 +9503,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8604,7 +9516,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -8659,7 +9571,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8671,7 +9583,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8684,7 +9596,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -8755,7 +9667,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8767,7 +9679,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8780,7 +9692,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -8819,7 +9731,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8831,7 +9743,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8844,7 +9756,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -8857,7 +9769,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +9781,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +9794,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -8914,7 +9826,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8926,7 +9838,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8939,7 +9851,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -9005,7 +9917,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9929,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9942,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -9085,7 +9997,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9097,7 +10009,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9110,7 +10022,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -9138,7 +10050,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9150,7 +10062,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9163,7 +10075,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -9211,7 +10123,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9223,7 +10135,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9236,7 +10148,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -9340,7 +10252,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9352,7 +10264,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9365,7 +10277,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -9393,7 +10305,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9405,7 +10317,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9418,7 +10330,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -9452,7 +10364,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9464,7 +10376,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9477,7 +10389,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -9504,7 +10416,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9516,7 +10428,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9529,7 +10441,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -9557,7 +10469,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9569,7 +10481,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9582,7 +10494,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -9635,7 +10547,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9647,7 +10559,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9660,7 +10572,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Token) GetId() string {
@@ -9827,7 +10739,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9839,7 +10751,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9852,7 +10764,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -9967,7 +10879,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9979,7 +10891,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9992,7 +10904,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -10099,7 +11011,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10111,7 +11023,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10124,7 +11036,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Denial) GetSerial() string {
@@ -10167,7 +11079,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10179,7 +11091,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10192,7 +11104,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -10234,7 +11146,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10246,7 +11158,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10259,7 +11171,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -10297,7 +11209,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10309,7 +11221,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10322,7 +11234,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -10376,7 +11288,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10388,7 +11300,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10401,7 +11313,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -10421,7 +11333,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10433,7 +11345,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10446,7 +11358,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -10484,7 +11396,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10496,7 +11408,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10509,7 +11421,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -10571,7 +11483,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10583,7 +11495,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10596,7 +11508,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -10621,7 +11533,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10633,7 +11545,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10646,7 +11558,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -10660,7 +11572,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10672,7 +11584,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10685,7 +11597,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -10712,7 +11624,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10724,7 +11636,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10737,7 +11649,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -10783,7 +11695,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10795,7 +11707,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10808,7 +11720,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Grant) GetId() string {
@@ -10963,7 +11875,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10975,7 +11887,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10988,7 +11900,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -11031,7 +11943,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11043,7 +11955,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11056,7 +11968,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -11098,7 +12010,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11110,7 +12022,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11123,7 +12035,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -11161,7 +12073,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11173,7 +12085,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11186,7 +12098,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -11243,7 +12155,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11255,7 +12167,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11268,7 +12180,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -11311,7 +12223,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11323,7 +12235,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11336,7 +12248,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -11381,7 +12293,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11393,7 +12305,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11406,7 +12318,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -11464,7 +12376,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11476,7 +12388,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11489,7 +12401,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -11535,7 +12447,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11547,7 +12459,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11560,7 +12472,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 type ListGroupsReply struct {
@@ -11573,7 +12485,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11585,7 +12497,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11598,7 +12510,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -11627,7 +12539,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11639,7 +12551,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11652,7 +12564,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Membership) GetGroup() string {
@@ -11698,7 +12610,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11710,7 +12622,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11723,7 +12635,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -11788,7 +12700,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11800,7 +12712,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11813,7 +12725,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -11861,7 +12773,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11873,7 +12785,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11886,7 +12798,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -11913,7 +12825,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11925,7 +12837,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11938,7 +12850,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -11968,7 +12880,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11980,7 +12892,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11993,7 +12905,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Holder) GetWho() string {
@@ -12041,7 +12953,7 @@ type ReplayUsesRequest struct {
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12053,7 +12965,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12066,7 +12978,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -12161,7 +13073,7 @@ type ReplayUsesReply struct {
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12173,7 +13085,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12186,7 +13098,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -12241,7 +13153,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12253,7 +13165,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12266,7 +13178,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -12300,7 +13212,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12312,7 +13224,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12325,7 +13237,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -12402,7 +13314,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12414,7 +13326,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12427,7 +13339,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -12462,7 +13374,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12474,7 +13386,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12487,7 +13399,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -12521,7 +13433,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12533,7 +13445,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12546,7 +13458,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -12575,7 +13487,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12587,7 +13499,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12600,7 +13512,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Remnant) GetKind() string {
@@ -12640,7 +13552,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12652,7 +13564,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12665,7 +13577,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -12735,7 +13647,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12747,7 +13659,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12760,7 +13672,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -12792,7 +13704,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12804,7 +13716,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12817,7 +13729,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 type ListApprovalsReply struct {
@@ -12830,7 +13742,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12842,7 +13754,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12855,7 +13767,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -12885,7 +13797,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12897,7 +13809,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12910,7 +13822,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -12959,7 +13871,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12971,7 +13883,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12984,7 +13896,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -13019,7 +13931,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13031,7 +13943,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13044,7 +13956,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -13077,7 +13989,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13089,7 +14001,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13102,7 +14014,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -13122,7 +14034,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13134,7 +14046,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13147,7 +14059,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -13192,7 +14104,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13204,7 +14116,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13217,7 +14129,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -13350,7 +14262,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13362,7 +14274,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13375,7 +14287,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -13411,7 +14323,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13423,7 +14335,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13436,7 +14348,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *Consent) GetBy() string {
@@ -13481,7 +14393,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13493,7 +14405,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13506,7 +14418,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -13561,7 +14473,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13573,7 +14485,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13586,7 +14498,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -13617,7 +14529,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13629,7 +14541,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13642,7 +14554,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -13688,7 +14600,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13700,7 +14612,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13713,7 +14625,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 type ListLockdownsReply struct {
@@ -13726,7 +14638,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13738,7 +14650,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13751,7 +14663,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -13780,7 +14692,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13792,7 +14704,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13805,7 +14717,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -13865,7 +14777,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13877,7 +14789,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13890,7 +14802,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -14028,7 +14940,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14040,7 +14952,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14053,7 +14965,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -14080,7 +14992,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14092,7 +15004,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14105,7 +15017,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -14183,7 +15095,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14195,7 +15107,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14208,7 +15120,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -14236,7 +15148,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14248,7 +15160,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14261,7 +15173,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -14293,7 +15205,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14305,7 +15217,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14318,7 +15230,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 type GetSelfReply struct {
@@ -14340,7 +15252,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14352,7 +15264,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14365,7 +15277,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -14451,7 +15363,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14463,7 +15375,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14476,7 +15388,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -14518,7 +15430,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14530,7 +15442,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14543,7 +15455,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -14578,7 +15490,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14590,7 +15502,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14603,7 +15515,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -14637,7 +15549,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14649,7 +15561,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14662,7 +15574,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -14691,7 +15603,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14703,7 +15615,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14716,7 +15628,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -14755,7 +15667,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14767,7 +15679,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14780,7 +15692,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 type EnrolFactorReply struct {
@@ -14793,7 +15705,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14805,7 +15717,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14818,7 +15730,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -14845,7 +15757,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14857,7 +15769,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14870,7 +15782,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -14897,7 +15809,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14909,7 +15821,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14922,7 +15834,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -14950,7 +15862,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14962,7 +15874,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14975,7 +15887,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -15013,7 +15925,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15025,7 +15937,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15038,7 +15950,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -15096,7 +16008,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15108,7 +16020,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15121,7 +16033,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -15164,7 +16076,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15176,7 +16088,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15189,7 +16101,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -15228,7 +16140,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15240,7 +16152,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15253,7 +16165,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -15317,7 +16229,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15329,7 +16241,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15342,7 +16254,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -15394,7 +16306,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15406,7 +16318,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15419,7 +16331,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -15524,7 +16436,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15536,7 +16448,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15549,7 +16461,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -15586,7 +16498,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15598,7 +16510,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15611,7 +16523,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -15660,7 +16572,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15672,7 +16584,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15685,7 +16597,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -15728,7 +16640,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15740,7 +16652,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15753,7 +16665,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -15842,7 +16754,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15854,7 +16766,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15867,7 +16779,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -15916,7 +16828,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15928,7 +16840,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15941,7 +16853,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -16003,7 +16915,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16015,7 +16927,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16028,7 +16940,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *Use) GetNode() string {
@@ -16232,7 +17144,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16244,7 +17156,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16257,7 +17169,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 type TreeHeadsReply struct {
@@ -16270,7 +17182,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16282,7 +17194,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16295,7 +17207,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -16326,7 +17238,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16338,7 +17250,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16351,7 +17263,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -16405,7 +17317,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16417,7 +17329,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16430,7 +17342,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -16457,7 +17369,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16469,7 +17381,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16482,7 +17394,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -16553,7 +17465,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16565,7 +17477,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16578,7 +17490,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -16624,7 +17536,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16636,7 +17548,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16649,7 +17561,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -16698,7 +17610,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16710,7 +17622,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16723,7 +17635,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -16758,7 +17670,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16770,7 +17682,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16783,7 +17695,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -16818,7 +17730,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16830,7 +17742,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16843,7 +17755,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -16886,7 +17798,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16898,7 +17810,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16911,7 +17823,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *Issuer) GetName() string {
@@ -17011,7 +17923,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17023,7 +17935,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17036,7 +17948,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -17138,7 +18050,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17150,7 +18062,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17163,7 +18075,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *Template) GetName() string {
@@ -17248,7 +18160,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17260,7 +18172,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17273,7 +18185,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *Issued) GetSerial() string {
@@ -17355,7 +18267,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17367,7 +18279,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17380,7 +18292,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -17400,7 +18312,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17412,7 +18324,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17425,7 +18337,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -17452,7 +18364,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17464,7 +18376,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17477,7 +18389,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -17505,7 +18417,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17517,7 +18429,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17530,7 +18442,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -17569,7 +18481,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17581,7 +18493,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17594,7 +18506,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -17648,7 +18560,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17660,7 +18572,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17673,7 +18585,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -17695,7 +18607,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17707,7 +18619,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17720,7 +18632,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -17762,7 +18674,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17774,7 +18686,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17787,7 +18699,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -17822,7 +18734,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17834,7 +18746,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17847,7 +18759,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -17881,7 +18793,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17893,7 +18805,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17906,7 +18818,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -17933,7 +18845,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17945,7 +18857,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17958,7 +18870,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -17995,7 +18907,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18007,7 +18919,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18020,7 +18932,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -18124,7 +19036,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18136,7 +19048,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18149,7 +19061,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -18222,7 +19134,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18234,7 +19146,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18247,7 +19159,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -18305,7 +19217,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18317,7 +19229,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18330,7 +19242,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -18383,7 +19295,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18395,7 +19307,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18408,7 +19320,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -18473,7 +19385,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18485,7 +19397,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18498,7 +19410,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -18546,7 +19458,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18558,7 +19470,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18571,7 +19483,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -18602,7 +19514,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18614,7 +19526,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18627,7 +19539,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -18683,7 +19595,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18695,7 +19607,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18708,7 +19620,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -18749,7 +19661,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18761,7 +19673,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18774,7 +19686,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -18839,7 +19751,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18851,7 +19763,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18864,7 +19776,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -18899,7 +19811,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18911,7 +19823,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18924,7 +19836,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -18963,7 +19875,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18975,7 +19887,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18988,7 +19900,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *Custodian) GetName() string {
@@ -19044,7 +19956,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19056,7 +19968,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19069,7 +19981,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *RosterNode) GetId() string {
@@ -19103,7 +20015,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19115,7 +20027,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19128,7 +20040,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -19164,7 +20076,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19176,7 +20088,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19189,7 +20101,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -19284,7 +20196,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19296,7 +20208,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19309,7 +20221,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -19374,7 +20286,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19386,7 +20298,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19399,7 +20311,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -19449,7 +20361,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19461,7 +20373,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19474,7 +20386,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -19515,7 +20427,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19527,7 +20439,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19540,7 +20452,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -19576,7 +20488,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19588,7 +20500,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19601,7 +20513,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -19670,7 +20582,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19682,7 +20594,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19695,7 +20607,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -19722,7 +20634,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19734,7 +20646,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19747,7 +20659,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -19776,7 +20688,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19788,7 +20700,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19801,7 +20713,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -19844,7 +20756,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19856,7 +20768,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19869,7 +20781,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -19906,7 +20818,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19918,7 +20830,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19931,7 +20843,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -19983,7 +20895,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19995,7 +20907,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20008,7 +20920,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -20065,7 +20977,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20077,7 +20989,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20090,7 +21002,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -20133,7 +21045,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20145,7 +21057,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20158,7 +21070,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -20201,7 +21113,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20213,7 +21125,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20226,7 +21138,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -20267,7 +21179,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20279,7 +21191,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20292,7 +21204,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -20321,7 +21233,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20333,7 +21245,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20346,7 +21258,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -20388,7 +21300,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20400,7 +21312,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20413,7 +21325,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -20451,7 +21363,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20463,7 +21375,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20476,7 +21388,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -20532,7 +21444,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20544,7 +21456,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20557,7 +21469,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -20593,7 +21505,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20605,7 +21517,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20618,7 +21530,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -20661,7 +21573,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20673,7 +21585,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20686,7 +21598,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -20730,7 +21642,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20742,7 +21654,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20755,7 +21667,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -20805,7 +21717,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20817,7 +21729,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20830,7 +21742,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -20874,7 +21786,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20886,7 +21798,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20899,7 +21811,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -20947,7 +21859,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20959,7 +21871,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20972,7 +21884,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -20998,7 +21910,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21010,7 +21922,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21023,7 +21935,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -21043,7 +21955,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21055,7 +21967,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21068,7 +21980,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -21095,7 +22007,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21107,7 +22019,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21120,7 +22032,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -21164,7 +22076,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21176,7 +22088,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21189,7 +22101,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *Ceremony) GetId() string {
@@ -21338,7 +22250,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21350,7 +22262,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21363,7 +22275,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -21413,7 +22325,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21425,7 +22337,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21438,7 +22350,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -21483,7 +22395,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21495,7 +22407,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21508,7 +22420,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -21563,7 +22475,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21575,7 +22487,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21588,7 +22500,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -21618,7 +22530,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21630,7 +22542,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21643,7 +22555,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -21689,7 +22601,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21701,7 +22613,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21714,7 +22626,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 type GetRostersReply struct {
@@ -21731,7 +22643,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21743,7 +22655,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21756,7 +22668,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -21803,7 +22715,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21815,7 +22727,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21828,7 +22740,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -21848,7 +22760,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21860,7 +22772,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21873,7 +22785,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -21905,7 +22817,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21917,7 +22829,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21930,7 +22842,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *NodeView) GetNode() string {
@@ -21985,7 +22897,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21997,7 +22909,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22010,7 +22922,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -22041,7 +22953,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22053,7 +22965,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22066,7 +22978,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -22220,7 +23132,104 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"activateAt\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\r \x01(\fR\tpublicKey\x12\x1c\n" +
-	"\tsuspended\x18\x0e \x01(\bR\tsuspended\"\x86\x02\n" +
+	"\tsuspended\x18\x0e \x01(\bR\tsuspended\"\xad\x01\n" +
+	"\rObjectContent\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\rR\x04type\x12\x16\n" +
+	"\x06format\x18\x02 \x01(\rR\x06format\x12\x1c\n" +
+	"\talgorithm\x18\x03 \x01(\rR\talgorithm\x12\x12\n" +
+	"\x04bits\x18\x04 \x01(\rR\x04bits\x12\x1d\n" +
+	"\n" +
+	"usage_mask\x18\x05 \x01(\rR\tusageMask\x12\x1f\n" +
+	"\vsecret_type\x18\x06 \x01(\rR\n" +
+	"secretType\"w\n" +
+	"\x0fObjectAttribute\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\rR\x04type\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x10\n" +
+	"\x03uri\x18\x05 \x01(\bR\x03uri\"\xa7\x04\n" +
+	"\x06Object\x12:\n" +
+	"\acontent\x18\x01 \x01(\v2 .conclave.vault.v1.ObjectContentR\acontent\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12B\n" +
+	"\n" +
+	"attributes\x18\x03 \x03(\v2\".conclave.vault.v1.ObjectAttributeR\n" +
+	"attributes\x12\x1e\n" +
+	"\n" +
+	"registered\x18\x04 \x01(\bR\n" +
+	"registered\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\x12;\n" +
+	"\vactivate_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"activateAt\x12?\n" +
+	"\rdeactivate_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fdeactivateAt\x12=\n" +
+	"\fdestroyed_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vdestroyedAt\x129\n" +
+	"\n" +
+	"changed_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\x12\x1a\n" +
+	"\brevision\x18\n" +
+	" \x01(\x04R\brevision\x12\x1a\n" +
+	"\breplaces\x18\v \x01(\tR\breplaces\x12\x1f\n" +
+	"\vreplaced_by\x18\f \x01(\tR\n" +
+	"replacedBy\"\xab\x03\n" +
+	"\x13CreateObjectRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\tR\x06folder\x12:\n" +
+	"\acontent\x18\x03 \x01(\v2 .conclave.vault.v1.ObjectContentR\acontent\x12\x16\n" +
+	"\x06secret\x18\x04 \x01(\fR\x06secret\x12B\n" +
+	"\n" +
+	"attributes\x18\x05 \x03(\v2\".conclave.vault.v1.ObjectAttributeR\n" +
+	"attributes\x12;\n" +
+	"\vactivate_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"activateAt\x12?\n" +
+	"\rdeactivate_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fdeactivateAt\x12\x1a\n" +
+	"\breplaces\x18\b \x01(\tR\breplaces\x12+\n" +
+	"\x11replaces_revision\x18\t \x01(\x04R\x10replacesRevision\"!\n" +
+	"\rObjectRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"M\n" +
+	"\vObjectReply\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x8c\x01\n" +
+	"\x10FetchObjectReply\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12:\n" +
+	"\acontent\x18\x02 \x01(\v2 .conclave.vault.v1.ObjectContentR\acontent\x12\x16\n" +
+	"\x06secret\x18\x03 \x01(\fR\x06secret\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x93\x03\n" +
+	"\x14LocateObjectsRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\rR\x04type\x12\x1c\n" +
+	"\talgorithm\x18\x03 \x01(\rR\talgorithm\x12\x12\n" +
+	"\x04bits\x18\x04 \x01(\rR\x04bits\x12\x1d\n" +
+	"\n" +
+	"usage_mask\x18\x05 \x01(\rR\tusageMask\x12\x14\n" +
+	"\x05state\x18\x06 \x01(\tR\x05state\x12=\n" +
+	"\fcreated_from\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vcreatedFrom\x12?\n" +
+	"\rcreated_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\fcreatedUntil\x12B\n" +
+	"\n" +
+	"attributes\x18\t \x03(\v2\".conclave.vault.v1.ObjectAttributeR\n" +
+	"attributes\x12\x16\n" +
+	"\x06offset\x18\n" +
+	" \x01(\rR\x06offset\x12\x14\n" +
+	"\x05limit\x18\v \x01(\rR\x05limit\"R\n" +
+	"\x12LocateObjectsReply\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x14\n" +
+	"\x05total\x18\x02 \x01(\rR\x05total\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xc0\x02\n" +
+	"\x13UpdateObjectRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12B\n" +
+	"\n" +
+	"attributes\x18\x04 \x03(\v2\".conclave.vault.v1.ObjectAttributeR\n" +
+	"attributes\x12;\n" +
+	"\vactivate_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"activateAt\x12?\n" +
+	"\rdeactivate_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\fdeactivateAt\x12\x1a\n" +
+	"\bactivate\x18\a \x01(\bR\bactivate\"^\n" +
+	"\x13ChangeObjectRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x86\x02\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -22325,7 +23334,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xc1\b\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xf4\b\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -22357,7 +23366,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\blockdown\x18. \x01(\tR\blockdown\x12\x16\n" +
 	"\x06issues\x18/ \x01(\tR\x06issues\x12\x1f\n" +
 	"\vfirst_owner\x180 \x01(\tR\n" +
-	"firstOwner\x12\x18\n" +
+	"firstOwner\x121\n" +
+	"\x06object\x18U \x01(\v2\x19.conclave.vault.v1.ObjectR\x06object\x12\x18\n" +
 	"\aderived\x18< \x01(\bR\aderived\x12\x1e\n" +
 	"\n" +
 	"convergent\x18= \x01(\bR\n" +
@@ -24200,7 +25210,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vEncapsulate\x12%.conclave.vault.v1.EncapsulateRequest\x1a#.conclave.vault.v1.EncapsulateReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/keys/{name=**}:encapsulate\x12\x88\x01\n" +
 	"\vDecapsulate\x12%.conclave.vault.v1.DecapsulateRequest\x1a#.conclave.vault.v1.DecapsulateReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/keys/{name=**}:decapsulate\x12a\n" +
 	"\x05Batch\x12\x1f.conclave.vault.v1.BatchRequest\x1a\x1d.conclave.vault.v1.BatchReply\"\x18\x82\xd3\xe4\x93\x02\x12:\x01*\"\r/api/v1/batch\x12L\n" +
-	"\x06Stream\x12\x1f.conclave.vault.v1.BatchRequest\x1a\x1d.conclave.vault.v1.BatchReply(\x010\x012\xdb\x14\n" +
+	"\x06Stream\x12\x1f.conclave.vault.v1.BatchRequest\x1a\x1d.conclave.vault.v1.BatchReply(\x010\x012\x87\a\n" +
+	"\aObjects\x12r\n" +
+	"\fCreateObject\x12&.conclave.vault.v1.CreateObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"\x1a\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/api/v1/objects\x12o\n" +
+	"\tGetObject\x12 .conclave.vault.v1.ObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/objects/{key=**}\x12\x7f\n" +
+	"\vFetchObject\x12 .conclave.vault.v1.ObjectRequest\x1a#.conclave.vault.v1.FetchObjectReply\")\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/api/v1/objects/{key=**}:fetch\x12\x82\x01\n" +
+	"\rLocateObjects\x12'.conclave.vault.v1.LocateObjectsRequest\x1a%.conclave.vault.v1.LocateObjectsReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/objects:locate\x12\x82\x01\n" +
+	"\fUpdateObject\x12&.conclave.vault.v1.UpdateObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:update\x12\x84\x01\n" +
+	"\rDestroyObject\x12&.conclave.vault.v1.ChangeObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/objects/{key=**}:destroy\x12\x84\x01\n" +
+	"\rRestoreObject\x12&.conclave.vault.v1.ChangeObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/objects/{key=**}:restore2\xdb\x14\n" +
 	"\aCluster\x12b\n" +
 	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12j\n" +
 	"\tListNodes\x12#.conclave.vault.v1.ListNodesRequest\x1a!.conclave.vault.v1.ListNodesReply\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/nodes\x12\x8c\x01\n" +
@@ -24331,7 +25349,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 290)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 301)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -24347,854 +25365,898 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*ListKeysReply)(nil),               // 11: conclave.vault.v1.ListKeysReply
 	(*KeyHistoryRequest)(nil),           // 12: conclave.vault.v1.KeyHistoryRequest
 	(*RotateKeyRequest)(nil),            // 13: conclave.vault.v1.RotateKeyRequest
-	(*Mount)(nil),                       // 14: conclave.vault.v1.Mount
-	(*GetMountRequest)(nil),             // 15: conclave.vault.v1.GetMountRequest
-	(*GetMountReply)(nil),               // 16: conclave.vault.v1.GetMountReply
-	(*ListMountsRequest)(nil),           // 17: conclave.vault.v1.ListMountsRequest
-	(*ListMountsReply)(nil),             // 18: conclave.vault.v1.ListMountsReply
-	(*SetMountRequest)(nil),             // 19: conclave.vault.v1.SetMountRequest
-	(*UpdateKeyRequest)(nil),            // 20: conclave.vault.v1.UpdateKeyRequest
-	(*SetKeyClassRequest)(nil),          // 21: conclave.vault.v1.SetKeyClassRequest
-	(*Link)(nil),                        // 22: conclave.vault.v1.Link
-	(*ChangeKeyRequest)(nil),            // 23: conclave.vault.v1.ChangeKeyRequest
-	(*CheckKeyChangeReply)(nil),         // 24: conclave.vault.v1.CheckKeyChangeReply
-	(*ResolveKeyRequest)(nil),           // 25: conclave.vault.v1.ResolveKeyRequest
-	(*ResolveKeyReply)(nil),             // 26: conclave.vault.v1.ResolveKeyReply
-	(*KeyReply)(nil),                    // 27: conclave.vault.v1.KeyReply
-	(*StillAdmitted)(nil),               // 28: conclave.vault.v1.StillAdmitted
-	(*Key)(nil),                         // 29: conclave.vault.v1.Key
-	(*KeyVersion)(nil),                  // 30: conclave.vault.v1.KeyVersion
-	(*UseLimit)(nil),                    // 31: conclave.vault.v1.UseLimit
-	(*KeyBudget)(nil),                   // 32: conclave.vault.v1.KeyBudget
-	(*Reserve)(nil),                     // 33: conclave.vault.v1.Reserve
-	(*SetBudgetRequest)(nil),            // 34: conclave.vault.v1.SetBudgetRequest
-	(*ReleaseKeysRequest)(nil),          // 35: conclave.vault.v1.ReleaseKeysRequest
-	(*OrderReply)(nil),                  // 36: conclave.vault.v1.OrderReply
-	(*Destruction)(nil),                 // 37: conclave.vault.v1.Destruction
-	(*Receipt)(nil),                     // 38: conclave.vault.v1.Receipt
-	(*Class)(nil),                       // 39: conclave.vault.v1.Class
-	(*Budget)(nil),                      // 40: conclave.vault.v1.Budget
-	(*Approval)(nil),                    // 41: conclave.vault.v1.Approval
-	(*CreateClassRequest)(nil),          // 42: conclave.vault.v1.CreateClassRequest
-	(*GetClassRequest)(nil),             // 43: conclave.vault.v1.GetClassRequest
-	(*ClassReply)(nil),                  // 44: conclave.vault.v1.ClassReply
-	(*ListClassesRequest)(nil),          // 45: conclave.vault.v1.ListClassesRequest
-	(*ListClassesReply)(nil),            // 46: conclave.vault.v1.ListClassesReply
-	(*UpdateClassRequest)(nil),          // 47: conclave.vault.v1.UpdateClassRequest
-	(*DeleteClassRequest)(nil),          // 48: conclave.vault.v1.DeleteClassRequest
-	(*CheckClassRequest)(nil),           // 49: conclave.vault.v1.CheckClassRequest
-	(*CheckClassReply)(nil),             // 50: conclave.vault.v1.CheckClassReply
-	(*ClassEffect)(nil),                 // 51: conclave.vault.v1.ClassEffect
-	(*Barrier)(nil),                     // 52: conclave.vault.v1.Barrier
-	(*Grace)(nil),                       // 53: conclave.vault.v1.Grace
-	(*GetPublicKeyRequest)(nil),         // 54: conclave.vault.v1.GetPublicKeyRequest
-	(*PublicKeyReply)(nil),              // 55: conclave.vault.v1.PublicKeyReply
-	(*BatchRequest)(nil),                // 56: conclave.vault.v1.BatchRequest
-	(*BatchReply)(nil),                  // 57: conclave.vault.v1.BatchReply
-	(*Item)(nil),                        // 58: conclave.vault.v1.Item
-	(*ItemReply)(nil),                   // 59: conclave.vault.v1.ItemReply
-	(*ItemError)(nil),                   // 60: conclave.vault.v1.ItemError
-	(*SignRequest)(nil),                 // 61: conclave.vault.v1.SignRequest
-	(*SignReply)(nil),                   // 62: conclave.vault.v1.SignReply
-	(*VerifyRequest)(nil),               // 63: conclave.vault.v1.VerifyRequest
-	(*VerifyReply)(nil),                 // 64: conclave.vault.v1.VerifyReply
-	(*MacRequest)(nil),                  // 65: conclave.vault.v1.MacRequest
-	(*MacReply)(nil),                    // 66: conclave.vault.v1.MacReply
-	(*VerifyMacRequest)(nil),            // 67: conclave.vault.v1.VerifyMacRequest
-	(*Bare)(nil),                        // 68: conclave.vault.v1.Bare
-	(*EncryptRequest)(nil),              // 69: conclave.vault.v1.EncryptRequest
-	(*EncryptReply)(nil),                // 70: conclave.vault.v1.EncryptReply
-	(*DecryptRequest)(nil),              // 71: conclave.vault.v1.DecryptRequest
-	(*DecryptReply)(nil),                // 72: conclave.vault.v1.DecryptReply
-	(*RewrapRequest)(nil),               // 73: conclave.vault.v1.RewrapRequest
-	(*RewrapReply)(nil),                 // 74: conclave.vault.v1.RewrapReply
-	(*GenerateDataKeyRequest)(nil),      // 75: conclave.vault.v1.GenerateDataKeyRequest
-	(*GenerateDataKeyReply)(nil),        // 76: conclave.vault.v1.GenerateDataKeyReply
-	(*GetTangAdvertisementRequest)(nil), // 77: conclave.vault.v1.GetTangAdvertisementRequest
-	(*RecoverTangRequest)(nil),          // 78: conclave.vault.v1.RecoverTangRequest
-	(*TangReply)(nil),                   // 79: conclave.vault.v1.TangReply
-	(*AgreeRequest)(nil),                // 80: conclave.vault.v1.AgreeRequest
-	(*AgreeReply)(nil),                  // 81: conclave.vault.v1.AgreeReply
-	(*EncapsulateRequest)(nil),          // 82: conclave.vault.v1.EncapsulateRequest
-	(*EncapsulateReply)(nil),            // 83: conclave.vault.v1.EncapsulateReply
-	(*DecapsulateRequest)(nil),          // 84: conclave.vault.v1.DecapsulateRequest
-	(*DecapsulateReply)(nil),            // 85: conclave.vault.v1.DecapsulateReply
-	(*StatusRequest)(nil),               // 86: conclave.vault.v1.StatusRequest
-	(*StatusReply)(nil),                 // 87: conclave.vault.v1.StatusReply
-	(*Alert)(nil),                       // 88: conclave.vault.v1.Alert
-	(*NodeStatus)(nil),                  // 89: conclave.vault.v1.NodeStatus
-	(*BackupStatus)(nil),                // 90: conclave.vault.v1.BackupStatus
-	(*RaiseFeatureLevelRequest)(nil),    // 91: conclave.vault.v1.RaiseFeatureLevelRequest
-	(*RaiseFeatureLevelReply)(nil),      // 92: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 93: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 94: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 95: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 96: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 97: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 98: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 99: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 100: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 101: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 102: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 103: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 104: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 105: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 106: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 107: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 108: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 109: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 110: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 111: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 112: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 113: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 114: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 115: conclave.vault.v1.ListTokensReply
-	(*Token)(nil),                       // 116: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 117: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 118: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 119: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 120: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 121: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 122: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 123: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 124: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 125: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 126: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 127: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 128: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 129: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 130: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 131: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 132: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 133: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 134: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 135: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 136: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 137: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 138: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 139: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 140: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 141: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 142: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 143: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 144: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 145: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 146: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 147: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 148: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 149: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 150: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 151: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 152: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 153: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 154: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 155: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 156: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 157: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 158: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 159: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 160: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 161: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 162: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 163: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 164: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 165: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 166: conclave.vault.v1.Consent
-	(*DecideRequestRequest)(nil),        // 167: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 168: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 169: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 170: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 171: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 172: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 173: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 174: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 175: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 176: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 177: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 178: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 179: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 180: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 181: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 182: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 183: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 184: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 185: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 186: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 187: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 188: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 189: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 190: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 191: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 192: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 193: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 194: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 195: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 196: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 197: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 198: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 199: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 200: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 201: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 202: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 203: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 204: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 205: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 206: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 207: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 208: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 209: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 210: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 211: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 212: conclave.vault.v1.ProvenRecord
-	(*Issuer)(nil),                      // 213: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 214: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 215: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 216: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 217: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 218: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 219: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 220: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 221: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 222: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 223: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 224: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 225: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 226: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 227: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 228: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 229: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 230: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 231: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 232: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 233: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 234: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 235: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 236: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 237: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 238: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 239: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 240: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 241: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 242: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 243: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 244: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 245: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 246: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 247: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 248: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 249: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 250: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 251: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 252: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 253: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 254: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 255: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 256: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 257: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 258: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 259: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 260: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 261: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 262: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 263: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 264: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 265: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 266: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 267: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 268: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 269: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 270: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 271: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 272: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 273: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 274: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 275: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 276: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 277: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),           // 278: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 279: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 280: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 281: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                    // 282: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 283: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 284: conclave.vault.v1.Master
-	nil,                                 // 285: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 286: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 287: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 288: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 289: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 290: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 291: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 292: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 293: google.protobuf.Duration
+	(*ObjectContent)(nil),               // 14: conclave.vault.v1.ObjectContent
+	(*ObjectAttribute)(nil),             // 15: conclave.vault.v1.ObjectAttribute
+	(*Object)(nil),                      // 16: conclave.vault.v1.Object
+	(*CreateObjectRequest)(nil),         // 17: conclave.vault.v1.CreateObjectRequest
+	(*ObjectRequest)(nil),               // 18: conclave.vault.v1.ObjectRequest
+	(*ObjectReply)(nil),                 // 19: conclave.vault.v1.ObjectReply
+	(*FetchObjectReply)(nil),            // 20: conclave.vault.v1.FetchObjectReply
+	(*LocateObjectsRequest)(nil),        // 21: conclave.vault.v1.LocateObjectsRequest
+	(*LocateObjectsReply)(nil),          // 22: conclave.vault.v1.LocateObjectsReply
+	(*UpdateObjectRequest)(nil),         // 23: conclave.vault.v1.UpdateObjectRequest
+	(*ChangeObjectRequest)(nil),         // 24: conclave.vault.v1.ChangeObjectRequest
+	(*Mount)(nil),                       // 25: conclave.vault.v1.Mount
+	(*GetMountRequest)(nil),             // 26: conclave.vault.v1.GetMountRequest
+	(*GetMountReply)(nil),               // 27: conclave.vault.v1.GetMountReply
+	(*ListMountsRequest)(nil),           // 28: conclave.vault.v1.ListMountsRequest
+	(*ListMountsReply)(nil),             // 29: conclave.vault.v1.ListMountsReply
+	(*SetMountRequest)(nil),             // 30: conclave.vault.v1.SetMountRequest
+	(*UpdateKeyRequest)(nil),            // 31: conclave.vault.v1.UpdateKeyRequest
+	(*SetKeyClassRequest)(nil),          // 32: conclave.vault.v1.SetKeyClassRequest
+	(*Link)(nil),                        // 33: conclave.vault.v1.Link
+	(*ChangeKeyRequest)(nil),            // 34: conclave.vault.v1.ChangeKeyRequest
+	(*CheckKeyChangeReply)(nil),         // 35: conclave.vault.v1.CheckKeyChangeReply
+	(*ResolveKeyRequest)(nil),           // 36: conclave.vault.v1.ResolveKeyRequest
+	(*ResolveKeyReply)(nil),             // 37: conclave.vault.v1.ResolveKeyReply
+	(*KeyReply)(nil),                    // 38: conclave.vault.v1.KeyReply
+	(*StillAdmitted)(nil),               // 39: conclave.vault.v1.StillAdmitted
+	(*Key)(nil),                         // 40: conclave.vault.v1.Key
+	(*KeyVersion)(nil),                  // 41: conclave.vault.v1.KeyVersion
+	(*UseLimit)(nil),                    // 42: conclave.vault.v1.UseLimit
+	(*KeyBudget)(nil),                   // 43: conclave.vault.v1.KeyBudget
+	(*Reserve)(nil),                     // 44: conclave.vault.v1.Reserve
+	(*SetBudgetRequest)(nil),            // 45: conclave.vault.v1.SetBudgetRequest
+	(*ReleaseKeysRequest)(nil),          // 46: conclave.vault.v1.ReleaseKeysRequest
+	(*OrderReply)(nil),                  // 47: conclave.vault.v1.OrderReply
+	(*Destruction)(nil),                 // 48: conclave.vault.v1.Destruction
+	(*Receipt)(nil),                     // 49: conclave.vault.v1.Receipt
+	(*Class)(nil),                       // 50: conclave.vault.v1.Class
+	(*Budget)(nil),                      // 51: conclave.vault.v1.Budget
+	(*Approval)(nil),                    // 52: conclave.vault.v1.Approval
+	(*CreateClassRequest)(nil),          // 53: conclave.vault.v1.CreateClassRequest
+	(*GetClassRequest)(nil),             // 54: conclave.vault.v1.GetClassRequest
+	(*ClassReply)(nil),                  // 55: conclave.vault.v1.ClassReply
+	(*ListClassesRequest)(nil),          // 56: conclave.vault.v1.ListClassesRequest
+	(*ListClassesReply)(nil),            // 57: conclave.vault.v1.ListClassesReply
+	(*UpdateClassRequest)(nil),          // 58: conclave.vault.v1.UpdateClassRequest
+	(*DeleteClassRequest)(nil),          // 59: conclave.vault.v1.DeleteClassRequest
+	(*CheckClassRequest)(nil),           // 60: conclave.vault.v1.CheckClassRequest
+	(*CheckClassReply)(nil),             // 61: conclave.vault.v1.CheckClassReply
+	(*ClassEffect)(nil),                 // 62: conclave.vault.v1.ClassEffect
+	(*Barrier)(nil),                     // 63: conclave.vault.v1.Barrier
+	(*Grace)(nil),                       // 64: conclave.vault.v1.Grace
+	(*GetPublicKeyRequest)(nil),         // 65: conclave.vault.v1.GetPublicKeyRequest
+	(*PublicKeyReply)(nil),              // 66: conclave.vault.v1.PublicKeyReply
+	(*BatchRequest)(nil),                // 67: conclave.vault.v1.BatchRequest
+	(*BatchReply)(nil),                  // 68: conclave.vault.v1.BatchReply
+	(*Item)(nil),                        // 69: conclave.vault.v1.Item
+	(*ItemReply)(nil),                   // 70: conclave.vault.v1.ItemReply
+	(*ItemError)(nil),                   // 71: conclave.vault.v1.ItemError
+	(*SignRequest)(nil),                 // 72: conclave.vault.v1.SignRequest
+	(*SignReply)(nil),                   // 73: conclave.vault.v1.SignReply
+	(*VerifyRequest)(nil),               // 74: conclave.vault.v1.VerifyRequest
+	(*VerifyReply)(nil),                 // 75: conclave.vault.v1.VerifyReply
+	(*MacRequest)(nil),                  // 76: conclave.vault.v1.MacRequest
+	(*MacReply)(nil),                    // 77: conclave.vault.v1.MacReply
+	(*VerifyMacRequest)(nil),            // 78: conclave.vault.v1.VerifyMacRequest
+	(*Bare)(nil),                        // 79: conclave.vault.v1.Bare
+	(*EncryptRequest)(nil),              // 80: conclave.vault.v1.EncryptRequest
+	(*EncryptReply)(nil),                // 81: conclave.vault.v1.EncryptReply
+	(*DecryptRequest)(nil),              // 82: conclave.vault.v1.DecryptRequest
+	(*DecryptReply)(nil),                // 83: conclave.vault.v1.DecryptReply
+	(*RewrapRequest)(nil),               // 84: conclave.vault.v1.RewrapRequest
+	(*RewrapReply)(nil),                 // 85: conclave.vault.v1.RewrapReply
+	(*GenerateDataKeyRequest)(nil),      // 86: conclave.vault.v1.GenerateDataKeyRequest
+	(*GenerateDataKeyReply)(nil),        // 87: conclave.vault.v1.GenerateDataKeyReply
+	(*GetTangAdvertisementRequest)(nil), // 88: conclave.vault.v1.GetTangAdvertisementRequest
+	(*RecoverTangRequest)(nil),          // 89: conclave.vault.v1.RecoverTangRequest
+	(*TangReply)(nil),                   // 90: conclave.vault.v1.TangReply
+	(*AgreeRequest)(nil),                // 91: conclave.vault.v1.AgreeRequest
+	(*AgreeReply)(nil),                  // 92: conclave.vault.v1.AgreeReply
+	(*EncapsulateRequest)(nil),          // 93: conclave.vault.v1.EncapsulateRequest
+	(*EncapsulateReply)(nil),            // 94: conclave.vault.v1.EncapsulateReply
+	(*DecapsulateRequest)(nil),          // 95: conclave.vault.v1.DecapsulateRequest
+	(*DecapsulateReply)(nil),            // 96: conclave.vault.v1.DecapsulateReply
+	(*StatusRequest)(nil),               // 97: conclave.vault.v1.StatusRequest
+	(*StatusReply)(nil),                 // 98: conclave.vault.v1.StatusReply
+	(*Alert)(nil),                       // 99: conclave.vault.v1.Alert
+	(*NodeStatus)(nil),                  // 100: conclave.vault.v1.NodeStatus
+	(*BackupStatus)(nil),                // 101: conclave.vault.v1.BackupStatus
+	(*RaiseFeatureLevelRequest)(nil),    // 102: conclave.vault.v1.RaiseFeatureLevelRequest
+	(*RaiseFeatureLevelReply)(nil),      // 103: conclave.vault.v1.RaiseFeatureLevelReply
+	(*ConfirmClockRequest)(nil),         // 104: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 105: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 106: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 107: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 108: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 109: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 110: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 111: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 112: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 113: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 114: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 115: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 116: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 117: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 118: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 119: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 120: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 121: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 122: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 123: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 124: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 125: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 126: conclave.vault.v1.ListTokensReply
+	(*Token)(nil),                       // 127: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 128: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 129: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 130: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 131: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 132: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 133: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 134: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 135: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 136: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 137: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 138: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 139: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 140: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 141: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 142: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 143: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 144: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 145: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 146: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 147: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 148: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 149: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 150: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 151: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 152: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 153: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 154: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 155: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 156: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 157: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 158: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 159: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 160: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 161: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 162: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 163: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 164: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 165: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 166: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 167: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 168: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 169: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 170: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 171: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 172: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 173: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 174: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 175: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 176: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 177: conclave.vault.v1.Consent
+	(*DecideRequestRequest)(nil),        // 178: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 179: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 180: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 181: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 182: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 183: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 184: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 185: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 186: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 187: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 188: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 189: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 190: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 191: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 192: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 193: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 194: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 195: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 196: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 197: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 198: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 199: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 200: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 201: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 202: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 203: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 204: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 205: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 206: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 207: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 208: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 209: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 210: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 211: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 212: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 213: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 214: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 215: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 216: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 217: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 218: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 219: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 220: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 221: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 222: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 223: conclave.vault.v1.ProvenRecord
+	(*Issuer)(nil),                      // 224: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 225: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 226: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 227: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 228: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 229: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 230: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 231: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 232: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 233: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 234: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 235: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 236: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 237: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 238: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 239: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 240: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 241: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 242: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 243: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 244: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 245: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 246: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 247: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 248: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 249: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 250: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 251: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 252: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 253: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 254: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 255: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 256: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 257: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 258: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 259: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 260: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 261: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 262: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 263: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 264: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 265: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 266: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 267: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 268: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 269: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 270: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 271: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 272: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 273: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 274: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 275: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 276: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 277: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 278: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 279: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 280: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 281: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 282: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 283: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 284: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 285: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 286: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 287: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 288: conclave.vault.v1.ShareVerdict
+	(*GetRostersRequest)(nil),           // 289: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 290: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 291: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 292: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                    // 293: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 294: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 295: conclave.vault.v1.Master
+	nil,                                 // 296: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 297: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 298: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 299: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 300: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 301: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 302: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 303: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 304: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	292, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	292, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	22,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	293, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	292, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	303, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
+	304, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	303, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	293, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
-	29,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	292, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	293, // 10: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	293, // 11: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
-	14,  // 12: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
-	14,  // 13: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
-	14,  // 14: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
-	2,   // 15: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
-	22,  // 16: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
-	22,  // 17: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	292, // 18: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	292, // 19: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	293, // 20: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	0,   // 21: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	292, // 22: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	293, // 23: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
-	41,  // 24: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
-	29,  // 25: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	285, // 26: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	29,  // 27: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
-	28,  // 28: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
-	2,   // 29: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	292, // 30: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
-	30,  // 31: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
-	52,  // 32: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
-	22,  // 33: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
-	32,  // 34: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	292, // 35: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	293, // 36: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	292, // 37: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	292, // 38: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	292, // 39: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	292, // 40: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	292, // 41: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	292, // 42: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	292, // 43: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	292, // 44: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	292, // 45: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	292, // 46: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
-	37,  // 47: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	292, // 48: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	292, // 49: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	292, // 50: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	292, // 51: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	293, // 52: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
-	31,  // 53: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
-	33,  // 54: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	292, // 55: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	292, // 56: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
-	31,  // 57: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	292, // 58: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	292, // 59: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
-	38,  // 60: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	292, // 61: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	293, // 62: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	293, // 63: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	293, // 64: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
-	40,  // 65: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	293, // 66: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
-	41,  // 67: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	293, // 68: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	292, // 69: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	293, // 70: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	293, // 71: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	293, // 72: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	39,  // 73: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	39,  // 74: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	39,  // 75: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	39,  // 76: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	39,  // 77: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	51,  // 78: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	51,  // 79: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	53,  // 80: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	292, // 81: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	58,  // 82: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	59,  // 83: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	61,  // 84: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	63,  // 85: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	65,  // 86: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	67,  // 87: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	69,  // 88: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	71,  // 89: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	75,  // 90: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	73,  // 91: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	80,  // 92: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	82,  // 93: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	84,  // 94: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	60,  // 95: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	62,  // 96: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	64,  // 97: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	66,  // 98: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	64,  // 99: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	70,  // 100: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	72,  // 101: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	76,  // 102: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	74,  // 103: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	81,  // 104: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	83,  // 105: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	85,  // 106: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	286, // 107: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	287, // 108: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	68,  // 109: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	288, // 110: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	68,  // 111: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	289, // 112: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	68,  // 113: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	290, // 114: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	68,  // 115: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	89,  // 116: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	292, // 117: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	292, // 118: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	248, // 119: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	252, // 120: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	53,  // 121: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	88,  // 122: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	292, // 123: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	90,  // 124: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	293, // 125: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	292, // 126: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	292, // 127: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	293, // 128: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	292, // 129: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	292, // 130: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	97,  // 131: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	292, // 132: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	99,  // 133: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	98,  // 134: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	293, // 135: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	292, // 136: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	293, // 137: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	117, // 138: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	292, // 139: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	117, // 140: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	293, // 141: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	293, // 142: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	116, // 143: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	116, // 144: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	292, // 145: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	292, // 146: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	292, // 147: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	293, // 148: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	292, // 149: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	292, // 150: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	292, // 151: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	293, // 152: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	119, // 153: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	173, // 154: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	292, // 155: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	118, // 156: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	118, // 157: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 158: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 159: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	293, // 160: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	292, // 161: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	292, // 162: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	292, // 163: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	130, // 164: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	130, // 165: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	292, // 166: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	130, // 167: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	134, // 168: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	293, // 169: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	141, // 170: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	292, // 171: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	291, // 172: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	146, // 173: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	292, // 174: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	131, // 175: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	47,  // 176: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	21,  // 177: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	155, // 178: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	41,  // 179: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	201, // 180: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	292, // 181: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	151, // 182: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	155, // 183: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	201, // 184: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	146, // 185: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	154, // 186: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	292, // 187: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	41,  // 188: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	159, // 189: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	164, // 190: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	164, // 191: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	292, // 192: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	165, // 193: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	166, // 194: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	292, // 195: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	292, // 196: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	172, // 197: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	292, // 198: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 199: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	292, // 200: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	116, // 201: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	180, // 202: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	292, // 203: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	292, // 204: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	116, // 205: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	292, // 206: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	195, // 207: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	192, // 208: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	292, // 209: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	292, // 210: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	195, // 211: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	192, // 212: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	292, // 213: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	198, // 214: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	292, // 215: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	292, // 216: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	202, // 217: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	201, // 218: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	292, // 219: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	292, // 220: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	205, // 221: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	192, // 222: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	192, // 223: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	207, // 224: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	212, // 225: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	207, // 226: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	212, // 227: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	214, // 228: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	215, // 229: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	292, // 230: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	292, // 231: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 232: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	293, // 233: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	293, // 234: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	292, // 235: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	292, // 236: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	292, // 237: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	213, // 238: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	213, // 239: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	228, // 240: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	215, // 241: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 242: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 243: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	293, // 244: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	293, // 245: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	293, // 246: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	293, // 247: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	292, // 248: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	216, // 249: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	293, // 250: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	216, // 251: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	240, // 252: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	241, // 253: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	242, // 254: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	293, // 255: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	240, // 256: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	293, // 257: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	248, // 258: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	292, // 259: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	292, // 260: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	240, // 261: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	293, // 262: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	258, // 263: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	261, // 264: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	272, // 265: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	243, // 266: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	293, // 267: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	117, // 268: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	242, // 269: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	272, // 270: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	272, // 271: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	292, // 272: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	292, // 273: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	292, // 274: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	243, // 275: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	273, // 276: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	274, // 277: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	275, // 278: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	277, // 279: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	267, // 280: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	292, // 281: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	276, // 282: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	292, // 283: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	243, // 284: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	284, // 285: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	241, // 286: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	282, // 287: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	283, // 288: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	241, // 289: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	248, // 290: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	252, // 291: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	292, // 292: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 293: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 294: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	25,  // 295: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 296: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 297: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 298: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	23,  // 299: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	23,  // 300: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	54,  // 301: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	34,  // 302: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	35,  // 303: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	20,  // 304: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	21,  // 305: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 306: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 307: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 308: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	15,  // 309: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	17,  // 310: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	19,  // 311: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	42,  // 312: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	43,  // 313: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	45,  // 314: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	47,  // 315: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	48,  // 316: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	49,  // 317: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	61,  // 318: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	63,  // 319: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	65,  // 320: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	67,  // 321: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	69,  // 322: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	71,  // 323: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	75,  // 324: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	73,  // 325: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	80,  // 326: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	77,  // 327: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	78,  // 328: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	82,  // 329: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	84,  // 330: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	56,  // 331: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	56,  // 332: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	86,  // 333: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	95,  // 334: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	100, // 335: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	102, // 336: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	107, // 337: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	108, // 338: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	110, // 339: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	111, // 340: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	112, // 341: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	114, // 342: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	120, // 343: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	121, // 344: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	122, // 345: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	123, // 346: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	104, // 347: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	105, // 348: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	129, // 349: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	125, // 350: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	91,  // 351: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	127, // 352: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	93,  // 353: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	131, // 354: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	132, // 355: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	132, // 356: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	136, // 357: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	137, // 358: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	138, // 359: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	139, // 360: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	142, // 361: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	144, // 362: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	147, // 363: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	149, // 364: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	152, // 365: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	156, // 366: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	157, // 367: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	160, // 368: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	162, // 369: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	167, // 370: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	168, // 371: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	169, // 372: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	169, // 373: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	170, // 374: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	174, // 375: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	182, // 376: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	176, // 377: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	183, // 378: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	178, // 379: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	185, // 380: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	181, // 381: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	187, // 382: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	189, // 383: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	217, // 384: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	219, // 385: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	223, // 386: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	221, // 387: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	224, // 388: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	225, // 389: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	226, // 390: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	228, // 391: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	229, // 392: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	230, // 393: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	231, // 394: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	234, // 395: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	235, // 396: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	237, // 397: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	238, // 398: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	193, // 399: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	196, // 400: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	203, // 401: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	206, // 402: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	208, // 403: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	210, // 404: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	190, // 405: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	199, // 406: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	253, // 407: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	254, // 408: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	255, // 409: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	256, // 410: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	257, // 411: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	259, // 412: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	262, // 413: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	263, // 414: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	264, // 415: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	265, // 416: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	266, // 417: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	244, // 418: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	245, // 419: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	246, // 420: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	251, // 421: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	268, // 422: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	269, // 423: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	249, // 424: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	278, // 425: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	280, // 426: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	27,  // 427: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 428: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	26,  // 429: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 430: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	194, // 431: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	27,  // 432: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 433: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	24,  // 434: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	55,  // 435: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	27,  // 436: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	36,  // 437: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	27,  // 438: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	27,  // 439: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 440: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	27,  // 441: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 442: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	16,  // 443: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	18,  // 444: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	36,  // 445: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	44,  // 446: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	44,  // 447: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	46,  // 448: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	44,  // 449: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	36,  // 450: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	50,  // 451: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	62,  // 452: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	64,  // 453: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	66,  // 454: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	64,  // 455: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	70,  // 456: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	72,  // 457: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	76,  // 458: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	74,  // 459: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	81,  // 460: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	79,  // 461: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	79,  // 462: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	83,  // 463: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	85,  // 464: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	57,  // 465: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	57,  // 466: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	87,  // 467: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	96,  // 468: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	101, // 469: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	103, // 470: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	36,  // 471: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	109, // 472: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	113, // 473: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	113, // 474: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	113, // 475: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	115, // 476: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	36,  // 477: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	36,  // 478: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	36,  // 479: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	124, // 480: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	106, // 481: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	106, // 482: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	36,  // 483: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	126, // 484: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	92,  // 485: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	128, // 486: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	94,  // 487: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	133, // 488: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	133, // 489: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	135, // 490: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	36,  // 491: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	36,  // 492: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	36,  // 493: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	140, // 494: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	143, // 495: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	145, // 496: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	148, // 497: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	150, // 498: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	153, // 499: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	36,  // 500: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	158, // 501: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	161, // 502: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	163, // 503: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	163, // 504: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	163, // 505: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	36,  // 506: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	36,  // 507: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	171, // 508: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	175, // 509: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	184, // 510: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	177, // 511: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	184, // 512: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	179, // 513: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	186, // 514: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	36,  // 515: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	188, // 516: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	36,  // 517: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	218, // 518: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	220, // 519: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	218, // 520: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	222, // 521: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	218, // 522: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	218, // 523: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	227, // 524: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	233, // 525: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	233, // 526: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	233, // 527: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	232, // 528: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	233, // 529: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	236, // 530: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	233, // 531: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	239, // 532: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	194, // 533: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	197, // 534: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	204, // 535: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	207, // 536: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	209, // 537: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	211, // 538: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	191, // 539: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	200, // 540: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	271, // 541: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 542: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 543: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 544: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 545: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	260, // 546: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	271, // 547: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 548: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 549: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 550: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 551: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 552: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	271, // 553: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	247, // 554: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	279, // 555: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	271, // 556: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	270, // 557: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	250, // 558: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	279, // 559: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	281, // 560: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	427, // [427:561] is the sub-list for method output_type
-	293, // [293:427] is the sub-list for method input_type
-	293, // [293:293] is the sub-list for extension type_name
-	293, // [293:293] is the sub-list for extension extendee
-	0,   // [0:293] is the sub-list for field type_name
+	304, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	40,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
+	303, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
+	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	303, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	303, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	303, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
+	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	303, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	40,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
+	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
+	303, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	303, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	303, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	304, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	304, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
+	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
+	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
+	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
+	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
+	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
+	303, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	304, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
+	303, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	304, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	52,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
+	40,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
+	296, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	40,  // 45: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
+	39,  // 46: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
+	2,   // 47: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
+	303, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	41,  // 49: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
+	63,  // 50: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
+	33,  // 51: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
+	43,  // 52: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
+	303, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	304, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	303, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	16,  // 56: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
+	303, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	303, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	303, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	303, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	303, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	303, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	303, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	303, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	303, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	48,  // 66: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
+	303, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	303, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	303, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	303, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	304, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	42,  // 72: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
+	44,  // 73: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
+	303, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	303, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	42,  // 76: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
+	303, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	303, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	49,  // 79: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
+	303, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	304, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	304, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	304, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	51,  // 84: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
+	304, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	52,  // 86: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
+	304, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	303, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	304, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	304, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	304, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	50,  // 92: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	50,  // 93: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	50,  // 94: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	50,  // 95: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	50,  // 96: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	62,  // 97: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	62,  // 98: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	64,  // 99: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	303, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	69,  // 101: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	70,  // 102: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	72,  // 103: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	74,  // 104: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	76,  // 105: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	78,  // 106: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	80,  // 107: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	82,  // 108: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	86,  // 109: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 110: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	91,  // 111: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	93,  // 112: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	95,  // 113: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	71,  // 114: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	73,  // 115: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	75,  // 116: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	77,  // 117: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	75,  // 118: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	81,  // 119: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	83,  // 120: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	87,  // 121: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 122: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	92,  // 123: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	94,  // 124: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	96,  // 125: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	297, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	298, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	79,  // 128: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	299, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	79,  // 130: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	300, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	79,  // 132: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	301, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	79,  // 134: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	100, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	303, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	303, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	259, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	263, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	64,  // 140: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	99,  // 141: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	303, // 142: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	101, // 143: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	304, // 144: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	303, // 145: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	303, // 146: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	304, // 147: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	303, // 148: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	303, // 149: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	108, // 150: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	303, // 151: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	110, // 152: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	109, // 153: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	304, // 154: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	303, // 155: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 156: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	128, // 157: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	303, // 158: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	128, // 159: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	304, // 160: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	304, // 161: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	127, // 162: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	127, // 163: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	303, // 164: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	303, // 165: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	303, // 166: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	304, // 167: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	303, // 168: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	303, // 169: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	303, // 170: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	304, // 171: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	130, // 172: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	184, // 173: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	303, // 174: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	129, // 175: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	129, // 176: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 177: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 178: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	304, // 179: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	303, // 180: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	303, // 181: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	303, // 182: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	141, // 183: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	141, // 184: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	303, // 185: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	141, // 186: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	145, // 187: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	304, // 188: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	152, // 189: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	303, // 190: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	302, // 191: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	157, // 192: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	303, // 193: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	142, // 194: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	58,  // 195: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	32,  // 196: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	166, // 197: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	52,  // 198: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	212, // 199: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	303, // 200: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	162, // 201: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	166, // 202: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	212, // 203: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	157, // 204: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	165, // 205: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	303, // 206: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	52,  // 207: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	170, // 208: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	175, // 209: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	175, // 210: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	303, // 211: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	176, // 212: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	177, // 213: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	303, // 214: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	303, // 215: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	183, // 216: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	303, // 217: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 218: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	303, // 219: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	127, // 220: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	191, // 221: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	303, // 222: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	303, // 223: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	127, // 224: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	303, // 225: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	206, // 226: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	203, // 227: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	303, // 228: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	303, // 229: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	206, // 230: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	203, // 231: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	303, // 232: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	209, // 233: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	303, // 234: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	303, // 235: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	213, // 236: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	212, // 237: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	303, // 238: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	303, // 239: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	216, // 240: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	203, // 241: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	203, // 242: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	218, // 243: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	223, // 244: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	218, // 245: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	223, // 246: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	225, // 247: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	226, // 248: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	303, // 249: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	303, // 250: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 251: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	304, // 252: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	304, // 253: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	303, // 254: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	303, // 255: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	303, // 256: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	224, // 257: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	224, // 258: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	239, // 259: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	226, // 260: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 261: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 262: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	304, // 263: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	304, // 264: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	304, // 265: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	304, // 266: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	303, // 267: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	227, // 268: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	304, // 269: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	227, // 270: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	251, // 271: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	252, // 272: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	253, // 273: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	304, // 274: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	251, // 275: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	304, // 276: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	259, // 277: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	303, // 278: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	303, // 279: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	251, // 280: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	304, // 281: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	269, // 282: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	272, // 283: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	283, // 284: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	254, // 285: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	304, // 286: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	128, // 287: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	253, // 288: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	283, // 289: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	283, // 290: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	303, // 291: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	303, // 292: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	303, // 293: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	254, // 294: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	284, // 295: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	285, // 296: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	286, // 297: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	288, // 298: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	278, // 299: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	303, // 300: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	287, // 301: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	303, // 302: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	254, // 303: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	295, // 304: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	252, // 305: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	293, // 306: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	294, // 307: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	252, // 308: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	259, // 309: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	263, // 310: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	303, // 311: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 312: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 313: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	36,  // 314: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 315: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 316: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 317: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 318: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 319: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	65,  // 320: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	45,  // 321: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	46,  // 322: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 323: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 324: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 325: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 326: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 327: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 328: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 329: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 330: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	53,  // 331: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	54,  // 332: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	56,  // 333: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	58,  // 334: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	59,  // 335: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	60,  // 336: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	72,  // 337: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	74,  // 338: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	76,  // 339: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	78,  // 340: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	80,  // 341: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	82,  // 342: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	86,  // 343: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 344: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	91,  // 345: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 346: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	89,  // 347: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	93,  // 348: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	95,  // 349: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 350: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	67,  // 351: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 352: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 353: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 354: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 355: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 356: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 357: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 358: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	97,  // 359: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	106, // 360: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	111, // 361: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	113, // 362: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	118, // 363: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	119, // 364: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	121, // 365: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	122, // 366: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	123, // 367: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	125, // 368: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	131, // 369: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	132, // 370: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	133, // 371: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	134, // 372: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	115, // 373: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	116, // 374: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	140, // 375: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	136, // 376: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	102, // 377: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	138, // 378: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	104, // 379: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	142, // 380: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	143, // 381: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	143, // 382: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	147, // 383: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	148, // 384: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	149, // 385: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	150, // 386: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	153, // 387: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	155, // 388: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	158, // 389: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	160, // 390: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	163, // 391: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	167, // 392: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	168, // 393: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	171, // 394: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	173, // 395: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	178, // 396: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	179, // 397: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	180, // 398: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	180, // 399: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	181, // 400: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	185, // 401: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	193, // 402: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	187, // 403: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	194, // 404: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	189, // 405: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	196, // 406: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	192, // 407: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	198, // 408: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	200, // 409: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	228, // 410: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	230, // 411: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	234, // 412: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	232, // 413: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	235, // 414: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	236, // 415: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	237, // 416: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	239, // 417: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	240, // 418: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	241, // 419: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	242, // 420: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	245, // 421: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	246, // 422: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	248, // 423: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	249, // 424: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	204, // 425: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	207, // 426: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	214, // 427: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	217, // 428: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	219, // 429: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	221, // 430: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	201, // 431: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	210, // 432: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	264, // 433: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	265, // 434: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	266, // 435: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	267, // 436: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	268, // 437: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	270, // 438: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	273, // 439: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	274, // 440: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	275, // 441: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	276, // 442: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	277, // 443: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	255, // 444: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	256, // 445: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	257, // 446: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	262, // 447: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	279, // 448: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	280, // 449: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	260, // 450: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	289, // 451: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	291, // 452: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	38,  // 453: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 454: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	37,  // 455: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 456: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	205, // 457: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	38,  // 458: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 459: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 460: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	66,  // 461: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	38,  // 462: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	47,  // 463: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	38,  // 464: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 465: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 466: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	38,  // 467: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 468: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 469: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 470: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	47,  // 471: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	55,  // 472: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 473: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	57,  // 474: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	55,  // 475: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	47,  // 476: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	61,  // 477: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	73,  // 478: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	75,  // 479: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	77,  // 480: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	75,  // 481: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	81,  // 482: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	83,  // 483: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	87,  // 484: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 485: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	92,  // 486: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	90,  // 487: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	90,  // 488: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	94,  // 489: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	96,  // 490: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 491: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	68,  // 492: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 493: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 494: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 495: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 496: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 497: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 498: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 499: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	98,  // 500: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	107, // 501: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	112, // 502: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	114, // 503: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	47,  // 504: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	120, // 505: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	124, // 506: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	124, // 507: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	124, // 508: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	126, // 509: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	47,  // 510: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 511: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 512: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	135, // 513: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	117, // 514: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	117, // 515: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	47,  // 516: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	137, // 517: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	103, // 518: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	139, // 519: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	105, // 520: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	144, // 521: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	144, // 522: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	146, // 523: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	47,  // 524: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 525: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 526: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	151, // 527: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	154, // 528: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	156, // 529: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	159, // 530: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	161, // 531: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	164, // 532: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	47,  // 533: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	169, // 534: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	172, // 535: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	174, // 536: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	174, // 537: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	174, // 538: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	47,  // 539: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	47,  // 540: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	182, // 541: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	186, // 542: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	195, // 543: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	188, // 544: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	195, // 545: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	190, // 546: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	197, // 547: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	47,  // 548: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	199, // 549: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	47,  // 550: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	229, // 551: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	231, // 552: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	229, // 553: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	233, // 554: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	229, // 555: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	229, // 556: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	238, // 557: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	244, // 558: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	244, // 559: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	244, // 560: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	243, // 561: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	244, // 562: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	247, // 563: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	244, // 564: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	250, // 565: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	205, // 566: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	208, // 567: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	215, // 568: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	218, // 569: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	220, // 570: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	222, // 571: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	202, // 572: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	211, // 573: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	282, // 574: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 575: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 576: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 577: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 578: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	271, // 579: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	282, // 580: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 581: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 582: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 583: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 584: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 585: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	282, // 586: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	258, // 587: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	290, // 588: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	282, // 589: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	281, // 590: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	261, // 591: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	290, // 592: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	292, // 593: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	453, // [453:594] is the sub-list for method output_type
+	312, // [312:453] is the sub-list for method input_type
+	312, // [312:312] is the sub-list for extension type_name
+	312, // [312:312] is the sub-list for extension extendee
+	0,   // [0:312] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -25202,8 +26264,8 @@ func file_transport_vaultpb_vault_proto_init() {
 	if File_transport_vaultpb_vault_proto != nil {
 		return
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[18].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[56].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[29].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[67].OneofWrappers = []any{
 		(*Item_Sign)(nil),
 		(*Item_Verify)(nil),
 		(*Item_Mac)(nil),
@@ -25216,7 +26278,7 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*Item_Encapsulate)(nil),
 		(*Item_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[57].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[68].OneofWrappers = []any{
 		(*ItemReply_Error)(nil),
 		(*ItemReply_Sign)(nil),
 		(*ItemReply_Verify)(nil),
@@ -25230,26 +26292,26 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ItemReply_Encapsulate)(nil),
 		(*ItemReply_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[59].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[63].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[67].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[105].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[145].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[70].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[74].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[78].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[116].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[156].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[212].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[221].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[223].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[232].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   290,
+			NumMessages:   301,
 			NumExtensions: 0,
-			NumServices:   10,
+			NumServices:   11,
 		},
 		GoTypes:           file_transport_vaultpb_vault_proto_goTypes,
 		DependencyIndexes: file_transport_vaultpb_vault_proto_depIdxs,

@@ -41,6 +41,8 @@ type Facts struct {
 	BackupEvery  time.Duration
 	BackupAt     time.Time
 	BackupFailed bool
+	// Unsaved is when the oldest key material was made that the node has not brought to its backup destination; zero: there is none.
+	Unsaved time.Time
 	// BackedUp is true if this node has ever written a backup, by itself or for a client.
 	BackedUp bool
 	// NoLease: the node is unsealed and should serve, but has no lease. NoRestart: it is unsealed, and a restart would need custodians.
@@ -110,6 +112,8 @@ const (
 	compromiseShown       = 30 * day
 	awsCredentialsWithin  = 30 * day
 	missedBackups         = 2
+	savedWithin           = time.Minute
+	kmipClientWithin      = 30 * day
 	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
 )
 
@@ -161,6 +165,12 @@ var Rules = []Rule{
 	{Name: "backup-failed", Severity: Warning, Why: "what is not in a backup is lost with the cluster", Next: "conclave status",
 		what: func(f Facts) string { return when(f.BackupFailed, "the node's latest backup failed") }},
 	{Name: "backup-old", Severity: Critical, hold: 30 * time.Minute, Why: "what is not in a backup is lost with the cluster", Next: "conclave help backup", what: oldBackup},
+	{Name: "keys-not-backed-up", Severity: Critical,
+		Why: "data that the new keys protect is lost with the cluster", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(!f.Unsaved.IsZero() && f.Now.Time().Sub(f.Unsaved) >= savedWithin,
+				"key material made since %s is not at the backup destination", f.Unsaved.UTC().Format("2006-01-02 15:04 MST"))
+		}},
 	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
 		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
 	{Name: "authority-ending", Severity: Critical, Cluster: true, Why: "clients will refuse every node", Next: "conclave help certificates",
@@ -173,6 +183,8 @@ var Rules = []Rule{
 			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
 				"only certificates or tokens in the last tenth of their lifetime")
 		}},
+	{Name: "kmip-clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding},
 	{Name: "aws-credentials-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why:  "without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
 		Next: "conclave aws credential list",
@@ -339,6 +351,17 @@ func readDrained(f *Facts) {
 			f.Drained = append(f.Drained, string(n.ID))
 		}
 	}
+}
+
+func kmipClientsEnding(f Facts) string {
+	const shown = 10
+	ending := f.State.ObjectClientsEnding(f.Now, f.Now.Add(kmipClientWithin))
+	var names []string
+	for _, who := range ending[:min(len(ending), shown)] {
+		names = append(names, string(who))
+	}
+	return count(len(ending), "KMIP client has", "KMIP clients have",
+		"a certificate that expires within 30 days, or has expired: "+strings.Join(names, ", "))
 }
 
 func destructions(f Facts) string {
