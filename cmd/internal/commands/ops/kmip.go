@@ -35,6 +35,8 @@ func objectRow(k *vaultpb.Key) cli.Object {
 	}
 	key, state := cli.Message(k.ProtoReflect()), o.GetState()
 	switch {
+	case destroyedByOfficer(k):
+		state = k.GetState()
 	case o.GetDestroyedAt() != nil:
 		state = "destroyed by client"
 	case k.GetLockdown() != "":
@@ -53,6 +55,12 @@ func objectRow(k *vaultpb.Key) cli.Object {
 	}
 }
 
+// destroyedByOfficer reports whether an object's material is erased or scheduled to be. kmip restore does not undo that.
+func destroyedByOfficer(k *vaultpb.Key) bool {
+	state := fsm.StateNamed(k.GetState())
+	return state == fsm.StateDestroyScheduled || state == fsm.StateDestroying || state.Destroyed()
+}
+
 func kmipList(e *cli.Env) *cobra.Command {
 	var destroyed bool
 	c := &cobra.Command{
@@ -69,7 +77,7 @@ func kmipList(e *cli.Env) *cobra.Command {
 					return err
 				}
 				for _, k := range page.GetItems() {
-					if k.GetObject() != nil && (!destroyed || k.GetObject().GetDestroyedAt() != nil) {
+					if k.GetObject() != nil && (!destroyed || k.GetObject().GetDestroyedAt() != nil && !destroyedByOfficer(k)) {
 						rows = append(rows, objectRow(k))
 					}
 				}
