@@ -23,7 +23,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 const (
@@ -62,7 +61,7 @@ For a replica, run the command again with the same NAME, or with another NAME an
 	s := c.Flags()
 	s.StringVar(&o.out, "out", "", "`directory` for NAME.key, NAME.crt and ca.crt")
 	s.StringVar(&o.product, "for", "", "print the settings of this `product`: "+strings.Join(products, ", "))
-	s.StringVar(&o.folder, "folder", "", "folder of the client's objects (kmip/NAME if omitted)")
+	s.StringVar(&o.folder, "folder", "", "folder of the client's objects (if omitted: the one it has, or kmip/NAME)")
 	s.StringVar(&o.addresses, "kmip-addr", "",
 		"KMIP `addresses` for the settings, separated by commas (CONCLAVE_KMIP_ADDR, or the nodes' hosts with port "+kmipPort+", if omitted)")
 	s.Var(cli.Period{Into: &o.request.Ttl}, "ttl", "lifetime of the certificate (365d if omitted, at most 398d)")
@@ -77,12 +76,18 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
+	if o.folder, err = clientFolder(cmd.Context(), c, name, strings.TrimSuffix(o.folder, "/")); err != nil {
+		return err
+	}
 	site, err := o.site(e, name)
 	if err != nil {
 		return err
 	}
 	files, err := filesFor(site.dir+"/", name)
 	if err != nil {
+		return err
+	}
+	if err := warnOfNesting(cmd.Context(), e, c, name, site.folder); err != nil {
 		return err
 	}
 	o.request.Name, o.request.RequestId = name, e.Flags.RequestID
@@ -109,8 +114,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 
 // site checks everything that can be checked before a certificate exists.
 func (o onboarding) site(e *cli.Env, name string) (kmipSite, error) {
-	s := kmipSite{name: name, api: e.Addresses()}
-	s.folder = cmp.Or(strings.TrimSuffix(o.folder, "/"), string(policy.OwnFolder(fsm.ActorOf("", fsm.RoleUser, name))))
+	s := kmipSite{name: name, folder: o.folder, api: e.Addresses()}
 	if err := fsm.ValidKeyName(s.folder + "/" + uuid.Nil.String()); err != nil {
 		return s, cli.BadArgument(fmt.Sprintf("%.80q cannot be a folder of KMIP objects: %v", s.folder, err), "another --folder")
 	}
