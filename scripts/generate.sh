@@ -10,4 +10,4 @@ copy_googleapis .
 
 go tool -modfile=scripts/tools/buf/go.mod buf generate --path transport
 
-git ls-files -z '*.proto' '*.pb.go' '*/openapi.json' | xargs -0 sha256sum >scripts/generated.sum
+git ls-files -z --deduplicate '*.proto' '*.pb.go' '*/openapi.json' | xargs -0 sha256sum >scripts/generated.sum

@@ -176,7 +176,8 @@ func (x *xks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer clear(body)
 	ctx, cancel := context.WithDeadline(r.Context(), began.Add(xksDeadline))
 	defer cancel()
-	defer time.AfterFunc(xksCutoff-time.Since(began), reply.giveUp).Stop()
+	cutoff := time.AfterFunc(xksCutoff-time.Since(began), reply.giveUp)
+	defer cutoff.Stop()
 
 	q, malformed := parseXKSRequest(body, keyID)
 	defer clear(q.Plaintext)
