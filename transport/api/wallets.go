@@ -82,7 +82,8 @@ func (s walletsServer) ConfirmWalletBackup(ctx context.Context, r *vaultpb.Confi
 	*vaultpb.ConfirmWalletBackupReply, error,
 ) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ConfirmWalletBackupReply, error) {
-		return &vaultpb.ConfirmWalletBackupReply{}, s.vault.Wallets.ConfirmBackup(ctx, c, r.GetBackupIndex())
+		index, err := s.vault.Wallets.ConfirmBackup(ctx, c, r.GetBackupIndex())
+		return &vaultpb.ConfirmWalletBackupReply{Index: index}, err
 	})
 }
 

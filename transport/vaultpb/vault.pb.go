@@ -19279,6 +19279,7 @@ func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
 
 type ConfirmWalletBackupReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -19311,6 +19312,13 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+}
+
+func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
 }
 
 // SignTransactionRequest has exactly one of transaction, typed_data, message and psbt.
@@ -27127,8 +27135,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"?\n" +
 	"\x1aConfirmWalletBackupRequest\x12!\n" +
-	"\fbackup_index\x18\x01 \x01(\x04R\vbackupIndex\"\x1a\n" +
-	"\x18ConfirmWalletBackupReply\"\xa1\x02\n" +
+	"\fbackup_index\x18\x01 \x01(\x04R\vbackupIndex\"0\n" +
+	"\x18ConfirmWalletBackupReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xa1\x02\n" +
 	"\x16SignTransactionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x1d\n" +

@@ -18,19 +18,20 @@ func (k *Keeper) NewIn(index uint64) bool { return len(k.plane.State().Wallets()
 
 // ConfirmBackup takes a client's word that it has stored a backup of the state at an index. Sending one proves nothing: the client's disk
 // may be full.
-func (k *Keeper) ConfirmBackup(ctx context.Context, c policy.Principal, index uint64) error {
+func (k *Keeper) ConfirmBackup(ctx context.Context, c policy.Principal, index uint64) (applied uint64, _ error) {
 	policy.Note(ctx, fsm.SaveBackup)
 	s, err := k.plane.Current(ctx)
 	if err == nil {
 		err = policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{})
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if index == 0 || index > s.Applied() {
-		return fmt.Errorf("%w: backup_index %d is not the index of a backup of this cluster", control.ErrInvalid, index)
+		return 0, fmt.Errorf("%w: backup_index %d is not the index of a backup of this cluster", control.ErrInvalid, index)
 	}
-	return k.backedUp(ctx, index)
+	err = k.backedUp(ctx, index)
+	return k.plane.State().Applied(), err
 }
 
 // NoteBackup records the latest backup that this node has made by itself. It never blocks. If it fails, the wallets go on warning.
