@@ -2,6 +2,7 @@ package aws_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -27,7 +28,7 @@ func TestARefusalNamesItsKeyAndAction(t *testing.T) {
 		"xks-encrypt": "key.encrypt", "xks-metadata": "key.get", "kms-id": "key.encrypt", "kms-alias": "key.datakey", "kms-describe": "key.get",
 	} {
 		if !slices.ContainsFunc(all, func(u *vaultpb.Use) bool {
-			return u.GetKey() == name && u.GetAction() == action && u.GetOutcome() == "refused" && u.GetName() == "shop"
+			return u.GetKey() == name && u.GetAction() == action && u.GetOutcome() == "refused" && strings.HasSuffix(u.GetPrincipal(), "/shop")
 		}) {
 			t.Errorf("the usage log lacks the refusal of %s with key %s", action, name)
 		}

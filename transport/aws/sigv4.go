@@ -89,7 +89,7 @@ func splitAuthorization(headers []string) (credential, signed, signature string,
 		}
 	}
 	if credential == "" || signed == "" || signature == "" {
-		return "", "", "", errors.New("send one header, Authorization: " + sigAlgorithm + " Credential=..., SignedHeaders=..., Signature=...")
+		return "", "", "", errors.New("send one header, Authorization: " + sigAlgorithm + " with Credential, SignedHeaders and Signature")
 	}
 	return credential, signed, signature, nil
 }

@@ -106,6 +106,7 @@ func TestMicrosoftsExtensionRequestIsRead(t *testing.T) {
 	attribute := pkix.AttributeTypeAndValueSET{
 		Type: asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 311, 2, 1, 14}, Value: [][]pkix.AttributeTypeAndValue{{extension}},
 	}
+	//lint:ignore SA1019 see the end of the line
 	r := &x509.CertificateRequest{Attributes: []pkix.AttributeTypeAndValueSET{attribute}} //nolint:staticcheck // nothing else writes one
 	if got := inRequest(t, request(t, r)).Alternatives; !slices.Equal(got, []string{"dns:a"}) {
 		t.Errorf("%q", got)

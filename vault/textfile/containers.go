@@ -270,6 +270,7 @@ func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) 
 		return nil, err
 	}
 	defer clear(secret)
+	//lint:ignore SA1019 see the end of the line
 	der, err := x509.DecryptPEMBlock(block, secret) //nolint:staticcheck // its padding oracle needs a remote caller, and this is a local file
 	if err != nil && !errors.Is(err, x509.IncorrectPasswordError) {
 		return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%w); decrypt it with: %s", err, cureKey)

@@ -24,6 +24,7 @@ func RevocationList(file []byte) (*x509.RevocationList, error) {
 	if list, err := x509.ParseRevocationList(file); err == nil {
 		return list, nil
 	}
+	//lint:ignore SA1019 see the end of the line
 	old, err := x509.ParseDERCRL(file) //nolint:staticcheck // only this parser reads version 1, which openssl ca often writes
 	if err != nil || old.TBSCertList.Version != 0 {
 		return nil, errors.New("the CRL is damaged; check it with: openssl crl -noout -text")
