@@ -117,7 +117,7 @@ func TestProviderSettingsOfLevel2(t *testing.T) {
 }
 
 func TestARuleQuotesItsName(t *testing.T) {
-	if got, want := denyOf("@sso/O'Neil & Co").Add[0].Rule.String(), `deny '@sso/O'\''Neil & Co' key.sign web`; got != want {
+	if got, want := denyOf("@sso/O'Neil & Co").Add[0].String(), `deny '@sso/O'\''Neil & Co' key.sign web`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

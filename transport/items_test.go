@@ -60,14 +60,15 @@ func (s shop) crypto(as ...tls.Certificate) vaultpb.CryptoClient {
 
 func (s shop) suspend(name string) {
 	s.t.Helper()
-	_, err := s.admin.ChangeKey(s.t.Context(), &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: "x"})
+	request := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: "a drill"}
+	_, err := s.admin.ChangeKey(s.t.Context(), request)
 	must(s.t, err)
 }
 
 // recorded lists the user's records as "KEY OUTCOME COUNT BYTES REQUEST".
 func (s shop) recorded() (all []string) {
 	s.t.Helper()
-	log := s.Node("n1").Vault.Uses.Log()
+	log := s.Node("n1").Uses.Log()
 	must(s.t, log.Rotate(s.t.Context())) // which flushes it
 	page, err := log.Read(usage.Query{Limit: 1000, Filter: usage.Filter{Principal: "user/till"}})
 	must(s.t, err)
@@ -189,7 +190,8 @@ func TestABatchByREST(t *testing.T) {
 	r := restOf(t, s.Cluster, s.till)
 	code, _, answer := r.call(http.MethodPost, "/api/v1/batch",
 		`{"items":[{"encrypt":{"name":"shop/aes","plaintext":"aGk="}},{"encrypt":{"name":"bank","plaintext":""}}]}`)
-	if text := fmt.Sprint(answer["items"]); code != http.StatusOK || !strings.Contains(text, "ciphertext:") || !strings.Contains(text, "DENIED") {
+	text := fmt.Sprint(answer["items"])
+	if code != http.StatusOK || !strings.Contains(text, "ciphertext:") || !strings.Contains(text, "DENIED") {
 		t.Errorf("%d %v", code, answer)
 	}
 	code, _, answer = r.call(http.MethodPost, "/api/v1/batch", `{"items":[{"encrypt":{"name":"shop/aes"}}]}`)

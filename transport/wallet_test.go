@@ -297,12 +297,12 @@ func TestRefusedTransactionsWriteNothing(t *testing.T) {
 	createWallet(t, api, false, walletRules(limit))
 	walletRefuses(t, api, sending(0, shopAddress, 2, ""), kind.NeedsApproval, "2 of @custodians")
 	const tries = 20
-	before := c.Node("n1").Vault.Control.Applied()
+	before := c.Node("n1").Control.Applied()
 	for range tries {
 		walletRefuses(t, api, sending(1, shopAddress, 2, ""), kind.NeedsApproval, "")
 		walletRefuses(t, api, sending(1, shopAddress, 6, ""), kind.Budget, "")
 	}
-	if written := c.Node("n1").Vault.Control.Applied() - before; written >= tries { // the node writes some entries of its own
+	if written := c.Node("n1").Control.Applied() - before; written >= tries { // the node writes some entries of its own
 		t.Errorf("%d entries", written)
 	}
 }

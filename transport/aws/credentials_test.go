@@ -104,7 +104,7 @@ func TestASecretIsNeitherStoredNorABearerToken(t *testing.T) {
 	}
 	must(f.admin.Seal(t.Context(), &vaultpb.SealRequest{}))
 	f.kms("Encrypt", hello, "KMSInternalException")
-	for node.Vault.AWS.Opened(f.token.GetId()) != nil { // the node forgets it when it next looks at its state
+	for node.AWS.Opened(f.token.GetId()) != nil { // the node forgets it when it next looks at its state
 		f.kms("Encrypt", hello, "KMSInternalException")
 	}
 }

@@ -189,7 +189,7 @@ func TestANodeThatLacksAWriteServesTheOtherKeys(t *testing.T) {
 		}
 	}
 	stop()
-	<-pending
+	t.Log("the rotation ends with:", <-pending)
 	c.Server("n1").Stop()
 	if reply, err := api.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "used"}); err != nil || reply.GetNode() != "n2" {
 		t.Errorf("a key that the lost writes do not concern: %v, %v", reply, err)

@@ -60,6 +60,7 @@ var sentinels = []struct {
 	{oidc.ErrRelay, kind.Unavailable},
 	{guard.ErrNoLease, kind.Unavailable},
 	{guard.ErrNotForwarded, kind.Unavailable},
+	{guard.ErrRulesChanged, kind.Unavailable},
 	{guard.ErrFenced, kind.Unavailable},
 	{guard.ErrUnavailable, kind.Unavailable},
 	{usage.ErrFull, kind.Unavailable},   // this node's; another one may have room

@@ -70,6 +70,7 @@ var outcomes = map[string]struct {
 
 	"guard.ErrNoLease":       {guard.ErrNoLease, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"guard.ErrFenced":        {guard.ErrFenced, outcome{kind.Unavailable, codes.Unavailable, 6}},
+	"guard.ErrRulesChanged":  {guard.ErrRulesChanged, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"guard.ErrNotForwarded":  {guard.ErrNotForwarded, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"guard.ErrUnavailable":   {guard.ErrUnavailable, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"guard.ErrNotFound":      {guard.ErrNotFound, outcome{kind.NotFound, codes.NotFound, 3}},

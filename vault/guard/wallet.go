@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// errRulesChanged: a wallet has other rules than those that allowed the signature. The request must be decided again.
-var errRulesChanged = errors.New("the wallet's rules have changed: try again")
+// ErrRulesChanged: a wallet has other rules than those that allowed the signature. The request must be decided again.
+var ErrRulesChanged = errors.New("the wallet's rules have changed: try again")
 
 // outdated keeps a signature in the node once other rules are in force. A tightening is then acknowledged like a revocation: after it,
 // no signature leaves that only the old rules allowed, even if it was committed before.
@@ -18,7 +18,7 @@ func (r Request) outdated(s *fsm.State) error {
 		return nil
 	}
 	if w := s.Wallets().Of(r.Name); w == nil || w.Revision != r.Rules {
-		return fmt.Errorf("%w: %w", ErrUnavailable, errRulesChanged)
+		return fmt.Errorf("%w: %w", ErrUnavailable, ErrRulesChanged)
 	}
 	return nil
 }
