@@ -179,7 +179,7 @@ func TestDecryptionKeys(t *testing.T) {
 	}
 	for what, in := range map[string]vault.Ciphertext{
 		"another version": {Bytes: foreign, Version: 2}, "a changed one": {Bytes: append(bytes.Clone(foreign[:255]), foreign[255]^1)},
-		"a short one": {Bytes: foreign[1:]}, "none": {},
+		"a short one": {Bytes: foreign[:255]}, "none": {},
 	} {
 		if got, err := first.Crypto.Decrypt(t.Context(), w.Admin, "inbox", in); !errors.Is(err, control.ErrNotVerified) || got.Bytes != nil {
 			t.Errorf("%s: %q, %v", what, got.Bytes, err)
