@@ -81,7 +81,7 @@ if [ "${1:-}" = --planted ]; then
   plant no-batch-check vault/guard/release.go 's/^\t\tg\.leaves\(ctx, req, v\)$/\t\tif req.count == 0 {\n&\n}/; s/^\tv, err := g\.checkAgain\(ctx, req, first\)$/\tif req.count > 0 {\nreturn first, nil\n}\n&/'
   caught no-lease-check -only "a node cut" -length 20s "$@"
   caught no-second-check -only "a node paused at work" -length 30s "$@"
-  caught no-batch-check -only "a node paused at work" -length 30s "$@"
+  caught no-batch-check -only "a node paused at work" -length 2m "$@"
   caught no-durable-record -only "a node killed" -length 10s "$@"
   exit 0
 fi

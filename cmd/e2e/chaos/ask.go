@@ -25,8 +25,9 @@ func unary(conn *grpc.ClientConn) (asker, func()) {
 	}, func() {}
 }
 
-// batchItems is enough for a pause to fall between two items.
-const batchItems = 4
+// batchItems is the fewest that share a check. Only a pause in the last item tests that check, because after an earlier one the next
+// item finds no lease.
+const batchItems = 2
 
 func batched(conn *grpc.ClientConn) (asker, func()) {
 	return func(ctx context.Context, id string, request *vaultpb.SignRequest) (*vaultpb.SignReply, error) {

@@ -31,8 +31,6 @@ const (
 	slow = "chaos/slow"
 	// useTime bounds a request for a signature: longer than most pauses, so that what waits in a paused node's socket is seen.
 	useTime = 8 * time.Second
-	// burstWorkers is little, so that a request spends its time in the HSM and not in a queue.
-	burstWorkers = 3
 	// writerPace keeps a writer below the requests that one identity may make.
 	writerPace = 65 * time.Millisecond
 	// changeTime bounds an administrator's patience with one change.
@@ -69,7 +67,7 @@ type load struct {
 	c       *cluster
 	h       *history
 	seed    uint64
-	conns   map[string]*grpc.ClientConn // by node, each request sent once
+	bursts  map[string][]*grpc.ClientConn // by node, one for each of the ways to ask
 	stop    chan struct{}
 	running sync.WaitGroup
 	clients []interface{ Close() error }
@@ -81,7 +79,7 @@ type load struct {
 }
 
 func newLoad(c *cluster, h *history, seed uint64) *load {
-	return &load{c: c, h: h, seed: seed, conns: map[string]*grpc.ClientConn{}, stop: make(chan struct{}), states: map[string]string{}}
+	return &load{c: c, h: h, seed: seed, bursts: map[string][]*grpc.ClientConn{}, stop: make(chan struct{}), states: map[string]string{}}
 }
 
 func (l *load) stopping() bool {
@@ -202,8 +200,10 @@ func (l *load) burst(n *node) (enough, wait func()) {
 			return false
 		}
 	}
-	for i := range burstWorkers {
-		signing.Go(func() { l.signer(n, l.conns[n.id], ways[i%len(ways)], slow, slow, 0, done) })
+	// Few signers, so that a request spends its time in the HSM and not in a queue. Each has its own connection: a node that was
+	// paused closes those that carried checked results, which would hide an unchecked one.
+	for i, by := range ways {
+		signing.Go(func() { l.signer(n, l.bursts[n.id][i], by, slow, slow, 0, done) })
 	}
 	return sync.OnceFunc(func() { close(over) }), signing.Wait
 }
@@ -219,7 +219,7 @@ func (l *load) signers() error {
 		if err != nil {
 			return err
 		}
-		l.clients, l.conns[n.id] = append(l.clients, conn), conn
+		l.clients = append(l.clients, conn)
 		start := func(by way, key string, pace time.Duration) {
 			l.running.Go(func() { l.signer(n, conn, by, key, key, pace, l.stopping) })
 		}
@@ -227,6 +227,11 @@ func (l *load) signers() error {
 		for i, by := range ways {
 			start(by, drill, 35*time.Millisecond)
 			start(by, officerKeys[i], 30*time.Millisecond)
+			own, err := single(n, pair)
+			if err != nil {
+				return err
+			}
+			l.clients, l.bursts[n.id] = append(l.clients, own), append(l.bursts[n.id], own)
 		}
 	}
 	return nil
