@@ -87,7 +87,7 @@ func TestAnAnswerIsOneRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	record := make([]byte, 8192)
-	n, err := p.Conn.Read(record)
+	n, err := p.Read(record)
 	if _, malformed := ttlv.Decode(record[:n]); err != nil || malformed != nil {
 		t.Errorf("the first record has %d bytes: %v, %v", n, err, malformed)
 	}
