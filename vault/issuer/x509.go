@@ -266,11 +266,24 @@ func (a authority) sign(next, parent *x509.Certificate, key crypto.Signer, faile
 		return nil, invalid("verifiers could not read this certificate, so nothing was issued: %w", err)
 	}
 	if len(a.chain) > 0 {
-		if err := verifyChain(append([]*x509.Certificate{signed}, a.chain...), next.NotBefore.Add(backdate)); err != nil {
+		if err := verifyChain(append([]*x509.Certificate{signed}, a.chain...), a.checkTime(next)); err != nil {
 			return nil, invalid("the CA's own certificate does not allow this certificate, so nothing was issued: %w", err)
 		}
 	}
 	return signed, nil
+}
+
+// checkTime is when a new certificate must verify. That is the time of issue, or the start of the chain if that is at most backdate later:
+// the clock of whoever signed the chain may be ahead.
+func (a authority) checkTime(next *x509.Certificate) time.Time {
+	now := next.NotBefore.Add(backdate)
+	at := now
+	for _, c := range a.chain {
+		if c.NotBefore.After(at) && c.NotBefore.Sub(now) <= backdate {
+			at = c.NotBefore
+		}
+	}
+	return at
 }
 
 // verifyChain is what a verifier would say who trusts the last certificate: of signatures, dates, path lengths, name constraints and every usage of the first.
