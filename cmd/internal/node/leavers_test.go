@@ -109,6 +109,9 @@ func (l leaver) tries(p *process, when string) {
 				strings.HasSuffix(method, "/RelayLogin") || strings.HasSuffix(method, "/GetPublished"); anybody && status.Code(err) == codes.NotFound {
 				continue // there is no provider
 			}
+			if strings.Contains(method, "Tang") && status.Code(err) == codes.PermissionDenied {
+				continue // Tang has no login, and goes by the caller's network
+			}
 			if status.Code(err) != codes.Unauthenticated {
 				l.w.t.Errorf("%s: %s answers %v", at, method, err)
 			}
