@@ -349,6 +349,11 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="key-compromised"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="administrator-renewal-due"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="usage-log-summarised"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-not-backed-up"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-clients-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2m
@@ -363,3 +368,8 @@ tests:
           - {labels: '{alertname="ConclaveKeyCompromised"}', value: 1}
           - {labels: '{alertname="ConclaveNodeDrained"}', value: 1}
           - {labels: '{alertname="ConclaveAdministratorRenewalDue"}', value: 1}
+          - {labels: '{alertname="ConclaveUsageLogSummarised"}', value: 1}
+          - {labels: '{alertname="ConclaveKeysNotBackedUp"}', value: 1}
+          - {labels: '{alertname="ConclaveKmipClientsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
