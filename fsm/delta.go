@@ -21,7 +21,7 @@ type run struct {
 	Count uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// recordSum is the beginning of a record's SHA-256. A collision cannot go unnoticed: whoever applies a delta compares the digest.
+// recordSum is the beginning of a record's SHA-256. A collision cannot go unnoticed: the digest is compared when a delta is applied.
 type recordSum [16]byte
 
 // Baseline is all that WriteDelta needs of the earlier state: the position of each record, by its hash. It holds no key material.

@@ -21,7 +21,7 @@ func newObject(known string, attributes ...fsm.Attribute) fsm.CreateObject {
 	}}
 }
 
-// finds demands the objects of a filter, also after a snapshot, from which the index is built anew.
+// finds demands the objects of a filter, also after a snapshot, from which the index is rebuilt.
 func (s *stage) finds(f fsm.ObjectFilter, known ...string) {
 	s.t.Helper()
 	var want []fsm.KeyName

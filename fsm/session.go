@@ -123,7 +123,7 @@ type Session struct {
 	GroupsUnknown bool `cbor:"6,keyasint,omitempty" level:"2"`
 }
 
-// UnknownGroups says why a session with GroupsUnknown is refused. Whoever logs in can often leave the claim out, by omitting a scope.
+// UnknownGroups says why a session with GroupsUnknown is refused. A user can often leave the claim out, by omitting a scope.
 func (a *ForeignAuthority) UnknownGroups() string {
 	return fmt.Sprintf("the provider's token did not list your groups in the claim %s, and a deny names a group of %s: "+
 		"ask an administrator to put you in any group at the provider, or to remove that deny; then log in again", a.Provider.GroupsClaim, a.Name)

@@ -231,7 +231,7 @@ func (n *NewWallet) detail() string {
 	return fmt.Sprintf(" wallet=%s address=%s rules=%s", n.Account.Chain, n.Account.Address, n.Rules.hash())
 }
 
-// requested leaves out what a node makes anew for each try.
+// requested leaves out what a node generates again for each try.
 func (n *NewWallet) requested() *NewWallet {
 	if n == nil {
 		return nil

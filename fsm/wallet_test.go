@@ -192,7 +192,7 @@ func ofHot(a fsm.Action) fsm.ChangeKey {
 	return fsm.ChangeKey{Name: "hot", Action: a, Reason: "a reason"}
 }
 
-// reload goes on from a snapshot, so that everything that the state derives is built anew.
+// reload goes on from a snapshot, so that everything that the state derives is rebuilt.
 func (x *exchange) reload() {
 	x.t.Helper()
 	before := x.m.State()

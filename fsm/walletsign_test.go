@@ -434,7 +434,7 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 		x.must(walletKey(tightened, fsm.Bitcoin, was))
 		x.must(walletKey(kept, fsm.Bitcoin, was))
 		for step := range 24 {
-			if step == 12 && round%10 == 0 { // totals that were counted anew must be those that a snapshot gives
+			if step == 12 && round%10 == 0 { // totals that were recounted must be those that a snapshot gives
 				uses := func() []fsm.LimitUse {
 					return x.m.State().Wallets().Uses(x.m.State().Wallets().Of(fsm.KeyName(tightened)))
 				}

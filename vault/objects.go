@@ -163,7 +163,7 @@ func (o *Objects) Fetch(ctx context.Context, c policy.Principal, ref string) (Fe
 	return Fetched{ID: k.ID, Content: sel.Key.Object.Content, Secret: secret, Index: sel.Index}, nil
 }
 
-// find returns the key of a ref, whatever kind of key it is and whoever may see it. It asks the leader before it says that there is none.
+// find returns the key of a ref, of any kind, without checking access. It asks the leader before it says that there is none.
 func (o *Objects) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
 	in := func(s *fsm.State) *fsm.Key {
 		if k := s.KeyRecordByID(fsm.KeyID(ref)); k != nil {
@@ -216,7 +216,7 @@ func (o *Objects) Change(
 	ctx context.Context, c policy.Principal, id fsm.RequestID, ref string, command func(fsm.KeyName) fsm.Command,
 ) (fsm.Key, uint64, error) {
 	k, err := o.find(ctx, c, ref)
-	if err == nil { // whoever may not see the key hears the same as of one that does not exist
+	if err == nil { // a caller who may not see the key gets the same error as for a missing one
 		_, _, err = o.keys.plane.Key(ctx, c, k.Name)
 	}
 	if err != nil {

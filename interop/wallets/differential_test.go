@@ -211,7 +211,7 @@ func typedDataAgrees(t *rapid.T) {
 	for _, text := range [][]byte{text, must(json.Marshal(theirs)), must(json.Marshal(document))} {
 		ours, err := ethereum.ParseTypedData(text)
 		if err != nil && strings.Contains(err.Error(), "at most 8192 values") {
-			t.Skip()
+			t.Skip("past our size limit, which geth does not have")
 		}
 		if err != nil || !bytes.Equal(ours.Digest[:], want) {
 			t.Fatalf("%s: got %+v, %v; geth's digest is %x", text, ours, err, want)

@@ -52,7 +52,7 @@ func newCatalog(conn grpc.ClientConnInterface, state func() *fsm.State) catalog 
 	return catalog{vaultpb.NewKeysClient(conn), state}
 }
 
-// local looks a key up in this node's state, whoever calls. It returns nil if the node does not know it yet.
+// local looks a key up in this node's state, for any caller. It returns nil if the node does not know it yet.
 func (c catalog) local(ref reference) *fsm.Key {
 	if ref.id != "" {
 		return c.state().KeyRecordByID(fsm.KeyID(ref.id))

@@ -52,7 +52,7 @@ func checkItems(r *vaultpb.BatchRequest) error {
 
 var errNoOperation = kind.New(kind.InvalidArgument, "the item has no operation that this node knows", nil)
 
-// alone runs an item as a request of its own. Whoever writes the reply must ask again about what was released.
+// alone runs an item as a request of its own. The code that writes the reply must ask again about what was released.
 func (in *items) alone(ctx context.Context, item *vaultpb.Item) (_ *vaultpb.ItemReply, released []guard.Released, _ error) {
 	method, message := item.Call()
 	if message == nil {

@@ -274,7 +274,7 @@ func (a authority) sign(next, parent *x509.Certificate, key crypto.Signer, faile
 }
 
 // checkTime is when a new certificate must verify. That is the time of issue, or the start of the chain if that is at most backdate later:
-// the clock of whoever signed the chain may be ahead.
+// the clock of the parent CA may be ahead.
 func (a authority) checkTime(next *x509.Certificate) time.Time {
 	now := next.NotBefore.Add(backdate)
 	at := now

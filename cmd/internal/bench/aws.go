@@ -18,7 +18,7 @@ const xksMetadata = `{"awsPrincipalArn":"arn:aws:iam::123456789012:role/backup",
 	`"kmsKeyArn":"arn:aws:kms:eu-west-1:123456789012:key/1234abcd-12ab-34cd-56ef-1234567890ab",` +
 	`"kmsRequestId":"4112f4d6-db54-4af4-ae30-c55a22a8dfae"}`
 
-// awsLoads encrypt with the key of the unary row, by both of Amazon's protocols. Each request is signed anew.
+// awsLoads encrypt with the key of the unary row, by both of Amazon's protocols. Each request is signed separately.
 func (m *measurement) awsLoads(ctx context.Context, unary []*load) ([]*load, error) {
 	const user = "bench-aws"
 	admin, name := m.uses[0], "bench/"+string(uses[0])
