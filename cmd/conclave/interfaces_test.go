@@ -30,6 +30,20 @@ type interfaces map[string]bool
 
 func (all interfaces) add(words ...string) { all[strings.Join(words, " ")] = true }
 
+// movedMembers are released JSON members of Vault's API that another Go declaration now writes, under the same name on the wire.
+var movedMembers = map[string]string{
+	"json decrypt plaintext":  "json plaintextMember plaintext",
+	"json each batch_results": "json batchMember batch_results",
+	"json each error":         "json errorMember error",
+	"json each reference":     "json referenceMember reference",
+	"json hmac hmac":          "json hmacMember hmac",
+	"json sealed ciphertext":  "json ciphertextMember ciphertext",
+	"json sealed key_version": "json dataKey key_version",
+	"json sign key_version":   "json keyVersionMember key_version",
+	"json sign signature":     "json signatureMember signature",
+	"json verify valid":       "json validMember valid",
+}
+
 func TestInterfacesOnlyGrow(t *testing.T) {
 	root, added := cli.Root(deps()), interfaces{}
 	added.command(root)
@@ -38,6 +52,9 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 	added.source(t, os.DirFS("../.."))
 
 	for _, line := range readList(t, releasedList) {
+		if moved, ok := movedMembers[line]; ok {
+			line = moved
+		}
 		if !added[line] && !acceptsFormerName(root, line) {
 			t.Errorf("a release has this, and it was changed or removed:\n\t%s", line)
 		}
