@@ -245,3 +245,17 @@ func TestProductRowsNameWhatExists(t *testing.T) {
 		}
 	}
 }
+
+// The part "dear" refuses to run if a skip in this checkout belongs to no test. The quick run reports that much sooner.
+func TestEverySkipInTheCheckoutIsFound(t *testing.T) {
+	t.Parallel()
+	for _, dir := range []string{"cluster", "cmd", "fsm", "hsm", "transport", "vault"} {
+		// Go's test cache notices changes only in directories that the test process reads.
+		if err := filepath.WalkDir(filepath.Join("..", dir), func(_ string, _ os.DirEntry, err error) error { return err }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := sandbox("..").bash(t, `. scripts/test/parts.sh; slow_tests`); !strings.Contains(got, "/fsm Test") {
+		t.Errorf("the slow tests of fsm are missing in:\n%s", got)
+	}
+}

@@ -21,8 +21,8 @@ type workshop struct {
 }
 
 func newWorkshop(t *testing.T) workshop {
-	if _, err := exec.LookPath("openssl"); err != nil || testing.Short() {
-		t.Skip("slow, and needs openssl")
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("needs openssl")
 	}
 	w := workshop{t, t.TempDir()}
 	w.run("openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out leaf.key")
@@ -65,6 +65,9 @@ func (w workshop) verdicts(options string) (opensslAccepts bool, err error) {
 }
 
 func TestDirectoryConstraintsAgreeWithOpenSSL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newWorkshop(t)
 	w.run(`printf '%s\n' '[x]' basicConstraints=CA:TRUE 'nameConstraints=critical,permitted;dirName:in,excluded;dirName:out' \
 		'[in]' C=DE 'O=Example Works' '[out]' C=DE 'O=Example Works' OU=Board >cnf
@@ -83,6 +86,9 @@ func TestDirectoryConstraintsAgreeWithOpenSSL(t *testing.T) {
 }
 
 func TestConstraintsOnOtherNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newWorkshop(t)
 	const upn = "otherName:1.3.6.1.4.1.311.20.2.3;UTF8:"
 	w.run(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout root.key -subj /CN=Root -out root.pem \
@@ -102,6 +108,9 @@ func TestConstraintsOnOtherNames(t *testing.T) {
 }
 
 func TestPSS(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newWorkshop(t)
 	const pss = "-subj /CN=a -sigopt rsa_padding_mode:pss "
 	for _, key := range []string{"rsa", "rsa-pss"} {

@@ -22,8 +22,8 @@ import (
 // made runs a script in a new folder, and returns a function that reads the files there.
 func made(t *testing.T, program, script string) func(name string) []byte {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil || testing.Short() {
-		t.Skip("slow, and needs " + program)
+	if _, err := exec.LookPath(program); err != nil {
+		t.Skip("needs " + program)
 	}
 	c := exec.Command("sh", "-ec", script)
 	c.Dir = t.TempDir()
@@ -63,6 +63,9 @@ func subjects(t *testing.T, file []byte) (text string) {
 }
 
 func TestWhatOpenSSLPacks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	read := made(t, "openssl", chainScript+`P=pass:grün
 		openssl crl2pkcs7 -nocrl -certfile shuffled -out p7.pem
 		openssl pkcs7 -in p7.pem -outform der -out p7.der
@@ -111,6 +114,9 @@ func TestWhatOpenSSLPacks(t *testing.T) {
 }
 
 func TestWhatKeytoolPacks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	read := made(t, "keytool", chainScript+`
 		keytool -genkeypair -keyalg EC -dname CN=java -keystore keys -storetype PKCS12 -storepass secret
 		keytool -importcert -noprompt -file root.pem -keystore trust -storetype PKCS12 -storepass secret`)
@@ -123,6 +129,9 @@ func TestWhatKeytoolPacks(t *testing.T) {
 }
 
 func TestRFC4716(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	read := made(t, "ssh-keygen", `ssh-keygen -q -t ecdsa -N '' -C '' -f id; ssh-keygen -e -f id.pub >ssh2`)
 	text := strings.Replace(string(read("ssh2")), "Comment:", "x-long: one\\\ntwo\nComment:", 1)
 	for _, file := range []string{text, wide(strings.ReplaceAll(text, "\n", "\r\n")), strings.ReplaceAll(text, "\n", "\r")} {
