@@ -48,7 +48,7 @@ func deps() cli.Deps {
 			all := []*cobra.Command{
 				server.InitCommand(), server.Command(version.String()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
 				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
-				doctor.Command(env), backups.Command(env), migrate.Command(env),
+				doctor.Command(env), backups.Command(env), migrate.Command(env), server.JoinCommand(env),
 				report.Command(env, compliance.Commands(env)...),
 			}
 			if more != nil {

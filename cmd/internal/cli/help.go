@@ -23,7 +23,7 @@ var groups = []struct{ title, commands string }{
 	{"Audit", "log watch usage report"},
 	{"Cluster", "status alerts console node pki token agent kms-plugin kmip p11 aws tang " +
 		"backup seal unseal ceremony custodian rehearse level clock actions"},
-	{"On a node's machine", "dev init server health doctor hsm log-key recover restore migrate"},
+	{"On a node's machine", "dev init join server health doctor hsm log-key recover restore migrate"},
 }
 
 // addHelp gives every command a help that fits the terminal.

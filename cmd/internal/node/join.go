@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/textfile"
@@ -19,8 +23,43 @@ const (
 	joinTimeout = 10 * time.Second
 	joinPause   = time.Second
 	joinRounds  = 10
-	maxToken    = 16 << 10
 )
+
+// MaxJoinToken bounds the text of a join token, in bytes.
+const MaxJoinToken = 16 << 10
+
+// Joined is the result of Join.
+type Joined struct {
+	Fingerprint fsm.Fingerprint // of the node's keys, which custodians compare
+	MadePIN     bool            // the PIN file was created; this is also set after an error
+}
+
+// Join makes this machine a member of the token's cluster, and starts nothing. After a failure it can be called again.
+func Join(ctx context.Context, cfg config.Config, t members.JoinToken) (joined Joined, err error) {
+	if m, err := datadir.LoadMembership(cfg.DataDir); err == nil {
+		return joined, fmt.Errorf("%s already belongs to node %s of cluster %s; nothing was changed", cfg.DataDir, m.Node, m.ClusterID)
+	} else if !errors.Is(err, datadir.ErrNoCluster) {
+		return joined, err
+	}
+	if joined.MadePIN, err = token.MakePIN(cfg); err != nil {
+		return joined, err
+	}
+	n := &node{cfg: cfg, log: slog.New(slog.DiscardHandler)}
+	if n.token, err = token.OpenOrCreate(cfg, n.log); err != nil {
+		return joined, err
+	}
+	defer func() { err = errors.Join(err, n.token.Close()) }()
+	self, err := cfg.Member().Describe(n.token)
+	if err != nil {
+		return joined, err
+	}
+	joined.Fingerprint = self.RosterNode().Fingerprint()
+	m, err := n.redeem(ctx, t)
+	if err != nil {
+		return joined, err
+	}
+	return joined, datadir.SaveMembership(cfg.DataDir, m)
+}
 
 // join reads who this node is; if it belongs to no cluster yet, it joins with its one-time token.
 func (n *node) join(ctx context.Context) error {
@@ -44,7 +83,7 @@ func (n *node) join(ctx context.Context) error {
 }
 
 func (n *node) joinWith(ctx context.Context) (members.Membership, error) {
-	text, err := wholefile.ReadPrivate(n.cfg.Join.TokenFile, maxToken)
+	text, err := wholefile.ReadPrivate(n.cfg.Join.TokenFile, MaxJoinToken)
 	if err != nil {
 		return members.Membership{}, fmt.Errorf("join.token_file: %w", err)
 	}
@@ -52,6 +91,11 @@ func (n *node) joinWith(ctx context.Context) (members.Membership, error) {
 	if err != nil {
 		return members.Membership{}, fmt.Errorf("join.token_file: %w", err)
 	}
+	return n.redeem(ctx, t)
+}
+
+// redeem exchanges a join token for membership.
+func (n *node) redeem(ctx context.Context, t members.JoinToken) (members.Membership, error) {
 	if string(t.Node) != n.cfg.Node {
 		return members.Membership{}, fmt.Errorf("the join token is for node %q and this is %q", t.Node, n.cfg.Node)
 	}

@@ -130,8 +130,15 @@ func nodeToken(e *cli.Env) *cobra.Command {
 	var out string
 	req := &vaultpb.CreateJoinTokenRequest{}
 	c := &cobra.Command{
-		Use: "token NAME", Short: "Create a one-time join token for a node", Args: cobra.MaximumNArgs(1),
+		Use: "token NAME…", Short: "Create a one-time join token for each new node", Args: cobra.ArbitraryArgs,
+		Long: "Create a one-time join token for each new node, one on each line. Paste it on the node's machine into: conclave join",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if len(args) > 1 {
+				if req.GetNode() != "" || out != "" || e.Flags.RequestID != "" {
+					return cli.BadArgument("--node, --out and --request-id are for exactly one node", "conclave node token NAME NAME")
+				}
+				return severalTokens(e, cmd, c, req, args)
+			}
 			if req.GetNode() == "" && len(args) == 1 {
 				req.Node = args[0]
 			} else if req.GetNode() == "" || len(args) == 1 {
@@ -155,6 +162,32 @@ func nodeToken(e *cli.Env) *cobra.Command {
 	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "lifetime of the token (15m if omitted, at most 24h)")
 	c.Flags().StringVar(&out, "out", "", "write the token to this new `file`, readable only by its owner, instead of stdout")
 	return c
+}
+
+// severalTokens creates all tokens before it prints any. After a failure, those that nobody has seen expire unused.
+func severalTokens(e *cli.Env, cmd *cobra.Command, c *client.Client, like *vaultpb.CreateJoinTokenRequest, nodes []string) error {
+	var replies []*vaultpb.CreateJoinTokenReply
+	var items []any // any: the element type of a list in cli.Object
+	for i, node := range nodes {
+		if slices.Contains(nodes[:i], node) {
+			return cli.BadArgument(fmt.Sprintf("node %q is named twice", node), "")
+		}
+		req := &vaultpb.CreateJoinTokenRequest{Node: node, Ttl: like.GetTtl(), Witness: like.GetWitness()}
+		reply, err := c.CreateJoinToken(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		replies, items = append(replies, reply), append(items, cli.Message(reply.ProtoReflect()))
+	}
+	if e.Structured() {
+		return e.Print(cli.Object{{Name: "items", Value: items}})
+	}
+	for _, reply := range replies {
+		if err := handOver(e, cmd, reply, ""); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // handOver gives the token to a file or to stdout, never both.

@@ -3,13 +3,11 @@ package server
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +16,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/heap"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
-	"github.com/conclave-vault/conclave/cmd/internal/token"
 )
 
 // Command is `conclave server`.
@@ -34,10 +31,7 @@ func Command(version string) *cobra.Command {
 			"usually by another node, and otherwise by custodians with: conclave ceremony unseal",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := config.LoadOwn(file)
-			for _, warning := range config.Warnings(file) {
-				cmd.PrintErrf("warning: %s: %s\n", file, warning)
-			}
+			cfg, err := loadOwn(cmd, file)
 			if err != nil {
 				return err
 			}
@@ -72,6 +66,14 @@ func Command(version string) *cobra.Command {
 	_ = cmd.Flags().MarkHidden("lifeline-fd")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
+}
+
+// loadOwn is config.LoadOwn, and prints the file's warnings.
+func loadOwn(cmd *cobra.Command, file string) (config.Config, error) {
+	for _, warning := range config.Warnings(file) {
+		cmd.PrintErrf("warning: %s: %s\n", file, warning)
+	}
+	return config.LoadOwn(file)
 }
 
 // outliveTerminal keeps SIGHUP, which a closed terminal, systemctl reload and logrotate send, from ending the node: it would come back
@@ -115,63 +117,4 @@ func newLogger(cfg config.Log, w io.Writer) *slog.Logger {
 		return slog.New(slog.NewTextHandler(w, opts))
 	}
 	return slog.New(slog.NewJSONHandler(w, opts))
-}
-
-// InitCommand is `conclave init`.
-func InitCommand() *cobra.Command {
-	var file, admin, out string
-	var life time.Duration
-	var dev, again bool
-	cmd := &cobra.Command{
-		Use:   "init --config node.yaml --out DIR",
-		Short: "Initialise a cluster on its first node",
-		Long: "Initialise a cluster. This creates the node's HSM token, a temporary CA that certifies the nodes until the cluster has a " +
-			"master key, the gossip key, and the first administrator's certificate, which is written to DIR. If the file named in hsm.pin " +
-			"does not exist, it is created with a random PIN. Then run: conclave server --config node.yaml\n\n" +
-			"If the administrator's certificate expires before the cluster has a master key, stop the node and use --again to issue a new " +
-			"one. It becomes valid when the node starts. Once there is a master key, custodians appoint administrators with: " +
-			"conclave ceremony appoint",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := config.LoadOwn(file)
-			for _, warning := range config.Warnings(file) {
-				cmd.PrintErrf("warning: %s: %s\n", file, warning)
-			}
-			if err != nil {
-				return err
-			}
-			if out == "-" {
-				return initToStream(cmd, cfg, dev, again, admin, life)
-			}
-			done, do := "The cluster is initialised", func() (node.Credentials, error) { return node.Found(cfg, dev, admin, life, out) }
-			if again {
-				done, do = "The cluster accepts the new certificate when this node starts",
-					func() (node.Credentials, error) { return node.FoundAgain(cfg, admin, life, out) }
-			}
-			files, err := do()
-			if files.MadePIN {
-				fmt.Fprintln(cmd.ErrOrStderr(), token.MadePIN(cfg))
-			}
-			if err != nil {
-				return err
-			}
-			_, _ = fmt.Fprintf(cmd.ErrOrStderr(),
-				"%s. The administrator's certificate expires on %s; renew it before then with: conclave pki renew\nStart the first node:\n  "+
-					"conclave server --config %s\nand talk to it:\n", done, files.Until.Format(time.RFC3339), file)
-			fmt.Fprint(cmd.OutOrStdout(), cli.Exports(cfg.API.Advertise, files.CA, files.Certificate, files.Key))
-			return nil
-		},
-	}
-	cmd.Flags().StringVar(&file, "config", "", "the node's configuration file (YAML)")
-	cmd.Flags().StringVar(&out, "out", "",
-		"directory for the administrator's key and certificates (created with mode 0700 if missing), or - for a tar archive on stdout")
-	cmd.Flags().StringVar(&admin, "admin", "admin", "name of the first administrator")
-	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "lifetime of the administrator's certificate")
-	cmd.Flags().BoolVar(&again, "again", false,
-		"only issue a new administrator certificate for the cluster that this node initialised; works until there is a master key")
-	cmd.Flags().BoolVar(&dev, "dev", false, "permanently mark the cluster as a demonstration cluster")
-	for _, f := range []string{"config", "out"} {
-		_ = cmd.MarkFlagRequired(f)
-	}
-	return cmd
 }

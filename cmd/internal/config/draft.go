@@ -1,0 +1,33 @@
+package config
+
+import (
+	"bytes"
+	_ "embed"
+	"strconv"
+	"text/template"
+)
+
+// Draft holds the settings that conclave init and conclave join write for a new node.
+type Draft struct {
+	Node, Datacenter            string
+	Witness                     bool
+	DataDir, PINFile, BackupDir string
+	API, Cluster                Endpoint
+	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.
+	Module, Token string
+}
+
+//go:embed draft.yaml.tmpl
+var draftTemplate string
+
+// Render returns a commented settings file. Parse says whether its values are valid.
+func (d Draft) Render() ([]byte, error) {
+	// YAML's double-quoted strings have all of Go's escapes.
+	t, err := template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).Parse(draftTemplate)
+	if err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	err = t.Execute(&text, d)
+	return text.Bytes(), err
+}
