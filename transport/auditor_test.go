@@ -39,7 +39,7 @@ var readable = []string{
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.
 var own = []string{
 	"IssueCertificate", "RevokeCertificate", "RenewToken", "GetProvider", "Login", "RelayLogin", "ExchangeToken",
-	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest",
+	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest", "OfferCard",
 }
 
 // carries reports whether a method only carries other methods' requests: see TestEveryUnaryKeyOperationIsAnItem.

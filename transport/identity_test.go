@@ -290,6 +290,7 @@ func TestAKnownSerialNeedsItsKey(t *testing.T) {
 		"ExportKey": kind.InvalidArgument, "Decapsulate": kind.InvalidArgument,
 		"Sign": kind.Unavailable, "Mac": kind.Unavailable, "SetBudget": kind.InvalidArgument,
 		"VerifyMac": kind.Unavailable, "GenerateDataKey": kind.Unavailable, "Agree": kind.Unavailable, "GetProvider": kind.NotFound, "Login": kind.NotFound,
+		"OfferCard":            kind.InvalidArgument,
 		"RelayLogin":           kind.NotFound,
 		"ExchangeToken":        kind.Unauthenticated,                    // its credential is in the request
 		"GetTangAdvertisement": kind.Denied, "RecoverTang": kind.Denied, // these need no credential

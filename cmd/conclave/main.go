@@ -47,7 +47,8 @@ func deps() cli.Deps {
 		Commands: commands.With(func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
 				server.InitCommand(), server.Command(version.String()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
-				custody.CustodianCommand(env), custody.CeremonyCommand(env, backups.RetireCommand(env)), custody.UnsealCommand(env),
+				custody.CustodianCommand(env), custody.UnsealCommand(env),
+				custody.CeremonyCommand(env, backups.RetireCommand(env), custody.HostCommand(env)),
 				doctor.Command(env), backups.Command(env), migrate.Command(env), server.JoinCommand(env),
 				report.Command(env, compliance.Commands(env)...),
 			}

@@ -161,7 +161,7 @@ func TestNewCustodians(t *testing.T) {
 	c.found(t)
 	c.joinRest(t)
 	c.admin.dir = t.TempDir()
-	c.admin.ok(t, manualtest.Says(t, "first-cluster.md", "ceremony invite")...)
+	c.admin.ok(t, manualtest.Says(t, "manual-setup.md", "ceremony invite")...)
 	people := map[string]*sitter{}
 	for name, superior := range map[string]string{"alice": "Max Boss", "bob": "boss, max", "carol": "nobody"} {
 		o := newSitter(t)
@@ -178,7 +178,7 @@ func TestNewCustodians(t *testing.T) {
 	alice.runs("ceremony", "generate", "--identity", "alice.invite").ends(2, "is an invitation")
 	alice.runs("ceremony", "generate", "--identity", "alice.identity", "--batch").ends(2, "--passphrase-file")
 
-	open := manualtest.Says(t, "first-cluster.md", "ceremony generate --threshold")
+	open := manualtest.Says(t, "manual-setup.md", "ceremony generate --threshold")
 	if o := c.admin.run(t, open...); o.code == 0 || !strings.Contains(o.errors, "alice, bob are all under") {
 		t.Fatal(o)
 	}

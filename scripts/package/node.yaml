@@ -1,8 +1,6 @@
 # A node of Conclave. What each line means, and all others: conclave help settings
-# Copy this file to /etc/conclave. Then, as root:
-#   runuser -u conclave -- conclave doctor --config /etc/conclave/node.yaml
-#   runuser -u conclave -- conclave init --config /etc/conclave/node.yaml --out /var/lib/conclave/admin   # the first node only
-#   systemctl enable --now conclave
+# conclave init and conclave join write /etc/conclave/node.yaml: see conclave help first-cluster
+# This example is for writing that file yourself, for example with configuration management.
 node: n1
 data_dir: /var/lib/conclave/data
 api:     {bind: 10.0.0.1:7443}       # clients call here

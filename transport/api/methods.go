@@ -155,6 +155,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Log_Watch_FullMethodName:         {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Log_ListUses_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},
 
+	vaultpb.Ceremonies_CollectCards_FullMethodName:     {Cost: pipeline.Heavy},
+	vaultpb.Ceremonies_OfferCard_FullMethodName:        {Cost: pipeline.Lookup, Anonymous: true},
 	vaultpb.Ceremonies_StartGenesis_FullMethodName:     {Cost: pipeline.Heavy},
 	vaultpb.Ceremonies_CommitEntropy_FullMethodName:    {Cost: pipeline.Heavy},
 	vaultpb.Ceremonies_RevealEntropy_FullMethodName:    {Cost: pipeline.Heavy},

@@ -681,6 +681,16 @@ func (c *Client) ListUses(ctx context.Context, in *vaultpb.ListUsesRequest, opts
 	return invoke[vaultpb.ListUsesReply](ctx, c, vaultpb.Log_ListUses_FullMethodName, in, opts)
 }
 
+// CollectCards tells every node which invitations to the first ceremony are valid, and returns the cards offered for them.
+func (c *Client) CollectCards(ctx context.Context, in *vaultpb.CollectCardsRequest, opts ...grpc.CallOption) (*vaultpb.CollectCardsReply, error) {
+	return invoke[vaultpb.CollectCardsReply](ctx, c, vaultpb.Ceremonies_CollectCards_FullMethodName, in, opts)
+}
+
+// OfferCard leaves an invited custodian's public card for the administrator. It needs an invitation instead of a credential.
+func (c *Client) OfferCard(ctx context.Context, in *vaultpb.OfferCardRequest, opts ...grpc.CallOption) (*vaultpb.OfferCardReply, error) {
+	return invoke[vaultpb.OfferCardReply](ctx, c, vaultpb.Ceremonies_OfferCard_FullMethodName, in, opts)
+}
+
 // StartGenesis starts the ceremony that generates the master key and splits it into shares.
 func (c *Client) StartGenesis(ctx context.Context, in *vaultpb.StartGenesisRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_StartGenesis_FullMethodName, in, opts)

@@ -24926,6 +24926,275 @@ func (x *ShareVerdict) GetAt() *timestamppb.Timestamp {
 	return nil
 }
 
+// CardOffer is a custodian's answer to an invitation. Nodes keep it in memory only, and cannot forge one.
+type CardOffer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ticket        []byte                 `protobuf:"bytes,1,opt,name=ticket,proto3" json:"ticket,omitempty"` // 32 bytes that are derived from the invitation's code
+	Card          string                 `protobuf:"bytes,2,opt,name=card,proto3" json:"card,omitempty"`     // the text of the public card
+	Proof         []byte                 `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`   // HMAC-SHA-256 of the card under the invitation's code
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CardOffer) Reset() {
+	*x = CardOffer{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CardOffer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CardOffer) ProtoMessage() {}
+
+func (x *CardOffer) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
+func (*CardOffer) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+}
+
+func (x *CardOffer) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+func (x *CardOffer) GetCard() string {
+	if x != nil {
+		return x.Card
+	}
+	return ""
+}
+
+func (x *CardOffer) GetProof() []byte {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
+type CollectCardsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tickets       [][]byte               `protobuf:"bytes,1,rep,name=tickets,proto3" json:"tickets,omitempty"` // replaces the tickets of earlier calls
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectCardsRequest) Reset() {
+	*x = CollectCardsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectCardsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectCardsRequest) ProtoMessage() {}
+
+func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
+func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+}
+
+func (x *CollectCardsRequest) GetTickets() [][]byte {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
+}
+
+type CollectCardsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offers        []*CardOffer           `protobuf:"bytes,1,rep,name=offers,proto3" json:"offers,omitempty"` // from all nodes that answered, so an offer may repeat
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectCardsReply) Reset() {
+	*x = CollectCardsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectCardsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectCardsReply) ProtoMessage() {}
+
+func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
+func (*CollectCardsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+}
+
+func (x *CollectCardsReply) GetOffers() []*CardOffer {
+	if x != nil {
+		return x.Offers
+	}
+	return nil
+}
+
+func (x *CollectCardsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type OfferCardRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offer         *CardOffer             `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferCardRequest) Reset() {
+	*x = OfferCardRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferCardRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferCardRequest) ProtoMessage() {}
+
+func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
+func (*OfferCardRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+}
+
+func (x *OfferCardRequest) GetOffer() *CardOffer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+type OfferCardReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Accepted      bool                   `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"` // the node knows the ticket
+	Seated        bool                   `protobuf:"varint,2,opt,name=seated,proto3" json:"seated,omitempty"`     // the card is in the open ceremony or in the current roster, so its custodian can authenticate
+	Closed        bool                   `protobuf:"varint,3,opt,name=closed,proto3" json:"closed,omitempty"`     // the ticket is known, but the ceremony has started without this card
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`       // zero unless one of the above is set
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferCardReply) Reset() {
+	*x = OfferCardReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferCardReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferCardReply) ProtoMessage() {}
+
+func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
+func (*OfferCardReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+}
+
+func (x *OfferCardReply) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *OfferCardReply) GetSeated() bool {
+	if x != nil {
+		return x.Seated
+	}
+	return false
+}
+
+func (x *OfferCardReply) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *OfferCardReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type GetRostersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -24934,7 +25203,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24946,7 +25215,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24959,7 +25228,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 type GetRostersReply struct {
@@ -24976,7 +25245,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24988,7 +25257,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25001,7 +25270,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -25048,7 +25317,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25060,7 +25329,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25073,7 +25342,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -25093,7 +25362,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25105,7 +25374,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25118,7 +25387,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -25150,7 +25419,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25162,7 +25431,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25175,7 +25444,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *NodeView) GetNode() string {
@@ -25230,7 +25499,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25242,7 +25511,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25255,7 +25524,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -25286,7 +25555,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25298,7 +25567,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25311,7 +25580,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -27650,7 +27919,23 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
 	"\baccepted\x18\x03 \x01(\bR\baccepted\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12*\n" +
-	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x13\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"M\n" +
+	"\tCardOffer\x12\x16\n" +
+	"\x06ticket\x18\x01 \x01(\fR\x06ticket\x12\x12\n" +
+	"\x04card\x18\x02 \x01(\tR\x04card\x12\x14\n" +
+	"\x05proof\x18\x03 \x01(\fR\x05proof\"/\n" +
+	"\x13CollectCardsRequest\x12\x18\n" +
+	"\atickets\x18\x01 \x03(\fR\atickets\"_\n" +
+	"\x11CollectCardsReply\x124\n" +
+	"\x06offers\x18\x01 \x03(\v2\x1c.conclave.vault.v1.CardOfferR\x06offers\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"F\n" +
+	"\x10OfferCardRequest\x122\n" +
+	"\x05offer\x18\x01 \x01(\v2\x1c.conclave.vault.v1.CardOfferR\x05offer\"r\n" +
+	"\x0eOfferCardReply\x12\x1a\n" +
+	"\baccepted\x18\x01 \x01(\bR\baccepted\x12\x16\n" +
+	"\x06seated\x18\x02 \x01(\bR\x06seated\x12\x16\n" +
+	"\x06closed\x18\x03 \x01(\bR\x06closed\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x13\n" +
 	"\x11GetRostersRequest\"\xe7\x01\n" +
 	"\x0fGetRostersReply\x12\x1d\n" +
 	"\n" +
@@ -27857,9 +28142,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bProveKey\x12\".conclave.vault.v1.ProveKeyRequest\x1a .conclave.vault.v1.ProveKeyReply\"$\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/keys/{name=**}:proof\x12w\n" +
 	"\vProveEvents\x12%.conclave.vault.v1.ProveEventsRequest\x1a#.conclave.vault.v1.ProveEventsReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/events:proof\x12g\n" +
 	"\x05Watch\x12\x1f.conclave.vault.v1.WatchRequest\x1a\x1d.conclave.vault.v1.WatchReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/events:watch0\x01\x12f\n" +
-	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\xe0\x0e\n" +
+	"\bListUses\x12\".conclave.vault.v1.ListUsesRequest\x1a .conclave.vault.v1.ListUsesReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/uses2\x93\x10\n" +
 	"\n" +
-	"Ceremonies\x12X\n" +
+	"Ceremonies\x12\\\n" +
+	"\fCollectCards\x12&.conclave.vault.v1.CollectCardsRequest\x1a$.conclave.vault.v1.CollectCardsReply\x12S\n" +
+	"\tOfferCard\x12#.conclave.vault.v1.OfferCardRequest\x1a!.conclave.vault.v1.OfferCardReply\x12X\n" +
 	"\fStartGenesis\x12&.conclave.vault.v1.StartGenesisRequest\x1a .conclave.vault.v1.CeremonyReply\x12Z\n" +
 	"\rCommitEntropy\x12'.conclave.vault.v1.CommitEntropyRequest\x1a .conclave.vault.v1.CeremonyReply\x12Z\n" +
 	"\rRevealEntropy\x12'.conclave.vault.v1.RevealEntropyRequest\x1a .conclave.vault.v1.CeremonyReply\x12`\n" +
@@ -27897,7 +28184,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 331)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 336)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -28218,116 +28505,121 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*Deal)(nil),                        // 316: conclave.vault.v1.Deal
 	(*SealedShare)(nil),                 // 317: conclave.vault.v1.SealedShare
 	(*ShareVerdict)(nil),                // 318: conclave.vault.v1.ShareVerdict
-	(*GetRostersRequest)(nil),           // 319: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 320: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 321: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 322: conclave.vault.v1.GetViewsReply
-	(*NodeView)(nil),                    // 323: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 324: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 325: conclave.vault.v1.Master
-	nil,                                 // 326: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 327: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 328: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 329: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 330: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 331: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 332: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 333: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 334: google.protobuf.Duration
+	(*CardOffer)(nil),                   // 319: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 320: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 321: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 322: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 323: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 324: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 325: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 326: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 327: conclave.vault.v1.GetViewsReply
+	(*NodeView)(nil),                    // 328: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 329: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 330: conclave.vault.v1.Master
+	nil,                                 // 331: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 332: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 333: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 334: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 335: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 336: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 337: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 338: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 339: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	333, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	338, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	334, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	333, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	339, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	338, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	334, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	339, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	40,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	333, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	333, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	333, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	333, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	338, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	338, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	338, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
 	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	333, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	338, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	40,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	333, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	333, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	338, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	338, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	333, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	334, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	334, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	338, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	339, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	339, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	333, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	334, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	338, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	339, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	333, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	334, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	338, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	339, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	52,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	40,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	326, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	331, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	40,  // 45: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	39,  // 46: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 47: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	333, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	338, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	41,  // 49: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	63,  // 50: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	33,  // 51: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	43,  // 52: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	333, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	334, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	333, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	338, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	339, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	338, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	16,  // 56: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	333, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	333, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	333, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	333, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	333, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	333, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	333, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	333, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	333, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	338, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	338, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	338, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	338, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	338, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	338, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	338, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	338, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	338, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	48,  // 66: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	333, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	333, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	333, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	333, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	334, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	338, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	338, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	338, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	338, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	339, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	42,  // 72: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	44,  // 73: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	333, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	333, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	338, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	338, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	42,  // 76: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	333, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	333, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	338, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	338, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	49,  // 79: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	333, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	334, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	334, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	334, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	338, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	339, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	339, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	339, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	51,  // 84: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	334, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	339, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	52,  // 86: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	334, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	333, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	334, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	334, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	334, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	339, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	338, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	339, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	339, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	339, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	50,  // 92: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	50,  // 93: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	50,  // 94: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -28336,7 +28628,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	62,  // 97: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	62,  // 98: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	64,  // 99: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	333, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	338, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	69,  // 101: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	70,  // 102: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	72,  // 103: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -28362,120 +28654,120 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	92,  // 123: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	94,  // 124: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	96,  // 125: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	327, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	328, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	332, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	333, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	79,  // 128: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	329, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	334, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	79,  // 130: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	330, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	335, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	79,  // 132: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	331, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	336, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	79,  // 134: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	100, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	333, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	333, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	338, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	338, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
 	289, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
 	293, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	64,  // 140: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	99,  // 141: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	333, // 142: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	338, // 142: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	101, // 143: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	334, // 144: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	333, // 145: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	333, // 146: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	334, // 147: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	333, // 148: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	333, // 149: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	339, // 144: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	338, // 145: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	338, // 146: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	339, // 147: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	338, // 148: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	338, // 149: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	108, // 150: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	333, // 151: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	338, // 151: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	110, // 152: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	109, // 153: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	334, // 154: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	333, // 155: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	334, // 156: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	339, // 154: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	338, // 155: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	339, // 156: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	128, // 157: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	333, // 158: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	338, // 158: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	128, // 159: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	334, // 160: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	334, // 161: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	339, // 160: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	339, // 161: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	127, // 162: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	127, // 163: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	333, // 164: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	333, // 165: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	333, // 166: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	334, // 167: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	333, // 168: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	333, // 169: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	333, // 170: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	334, // 171: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	338, // 164: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	338, // 165: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	338, // 166: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	339, // 167: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	338, // 168: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	338, // 169: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	338, // 170: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	339, // 171: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	130, // 172: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	184, // 173: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	333, // 174: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	338, // 174: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	129, // 175: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	129, // 176: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 177: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 178: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	334, // 179: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	333, // 180: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	333, // 181: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	333, // 182: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	339, // 179: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	338, // 180: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	338, // 181: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	338, // 182: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	141, // 183: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	141, // 184: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	333, // 185: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	338, // 185: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	141, // 186: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	145, // 187: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	334, // 188: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	339, // 188: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	152, // 189: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	333, // 190: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	332, // 191: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	338, // 190: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	337, // 191: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	157, // 192: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	333, // 193: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	338, // 193: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	142, // 194: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	58,  // 195: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	32,  // 196: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	166, // 197: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	52,  // 198: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	212, // 199: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	333, // 200: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	338, // 200: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	162, // 201: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	166, // 202: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	212, // 203: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	157, // 204: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	165, // 205: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	333, // 206: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	338, // 206: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	52,  // 207: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	170, // 208: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	175, // 209: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	175, // 210: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	333, // 211: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	338, // 211: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	176, // 212: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	177, // 213: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	333, // 214: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	333, // 215: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	338, // 214: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	338, // 215: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	183, // 216: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	333, // 217: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	338, // 217: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 218: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	333, // 219: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	338, // 219: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	127, // 220: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	191, // 221: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	333, // 222: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	333, // 223: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	338, // 222: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	338, // 223: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	127, // 224: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	333, // 225: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	338, // 225: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	206, // 226: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	203, // 227: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	333, // 228: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	333, // 229: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	338, // 228: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	338, // 229: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	206, // 230: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	203, // 231: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	333, // 232: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	338, // 232: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	209, // 233: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	333, // 234: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	333, // 235: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	338, // 234: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	338, // 235: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	213, // 236: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	212, // 237: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	333, // 238: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	333, // 239: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	338, // 238: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	338, // 239: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	216, // 240: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	203, // 241: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	203, // 242: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -28483,7 +28775,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	223, // 244: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	218, // 245: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	223, // 246: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	334, // 247: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	339, // 247: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
 	225, // 248: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
 	226, // 249: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
 	227, // 250: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
@@ -28503,381 +28795,387 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	251, // 264: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
 	253, // 265: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
 	203, // 266: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	333, // 267: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	338, // 267: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
 	252, // 268: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	333, // 269: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	338, // 269: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
 	255, // 270: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	256, // 271: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	333, // 272: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	333, // 273: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	338, // 272: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	338, // 273: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 274: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	334, // 275: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	334, // 276: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	333, // 277: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	333, // 278: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	333, // 279: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	339, // 275: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	339, // 276: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	338, // 277: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	338, // 278: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	338, // 279: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
 	254, // 280: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
 	254, // 281: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
 	269, // 282: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
 	256, // 283: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
 	2,   // 284: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
 	2,   // 285: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	334, // 286: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	334, // 287: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	334, // 288: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	334, // 289: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	333, // 290: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	339, // 286: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	339, // 287: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	339, // 288: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	339, // 289: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	338, // 290: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
 	257, // 291: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	334, // 292: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	339, // 292: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
 	257, // 293: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
 	281, // 294: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
 	282, // 295: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
 	283, // 296: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	334, // 297: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	339, // 297: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
 	281, // 298: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	334, // 299: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	339, // 299: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
 	289, // 300: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	333, // 301: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	333, // 302: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	338, // 301: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	338, // 302: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
 	281, // 303: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	334, // 304: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	339, // 304: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
 	299, // 305: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
 	302, // 306: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
 	313, // 307: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
 	284, // 308: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	334, // 309: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	339, // 309: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
 	128, // 310: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
 	283, // 311: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
 	313, // 312: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
 	313, // 313: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	333, // 314: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	333, // 315: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	333, // 316: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	338, // 314: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	338, // 315: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	338, // 316: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
 	284, // 317: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
 	314, // 318: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
 	315, // 319: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
 	316, // 320: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
 	318, // 321: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
 	308, // 322: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	333, // 323: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	338, // 323: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
 	317, // 324: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	333, // 325: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	284, // 326: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	325, // 327: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	282, // 328: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	323, // 329: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	324, // 330: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	282, // 331: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	289, // 332: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	293, // 333: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	333, // 334: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 335: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 336: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	36,  // 337: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 338: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 339: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 340: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	34,  // 341: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	34,  // 342: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	65,  // 343: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	45,  // 344: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	46,  // 345: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	31,  // 346: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	32,  // 347: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 348: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 349: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 350: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	26,  // 351: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	28,  // 352: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	30,  // 353: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	53,  // 354: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	54,  // 355: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	56,  // 356: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	58,  // 357: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	59,  // 358: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	60,  // 359: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	72,  // 360: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	74,  // 361: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	76,  // 362: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	78,  // 363: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	80,  // 364: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	82,  // 365: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	86,  // 366: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	84,  // 367: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	91,  // 368: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	88,  // 369: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	89,  // 370: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	93,  // 371: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	95,  // 372: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 373: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	67,  // 374: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 375: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 376: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 377: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 378: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	23,  // 379: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	24,  // 380: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	24,  // 381: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	97,  // 382: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	106, // 383: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	111, // 384: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	113, // 385: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	118, // 386: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	119, // 387: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	121, // 388: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	122, // 389: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	123, // 390: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	125, // 391: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	131, // 392: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	132, // 393: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	133, // 394: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	134, // 395: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	115, // 396: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	116, // 397: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	140, // 398: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	136, // 399: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	102, // 400: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	138, // 401: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	104, // 402: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	142, // 403: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	143, // 404: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	143, // 405: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	147, // 406: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	148, // 407: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	149, // 408: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	150, // 409: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	153, // 410: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	155, // 411: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	158, // 412: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	160, // 413: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	163, // 414: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	167, // 415: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	168, // 416: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	171, // 417: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	173, // 418: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	178, // 419: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	179, // 420: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	180, // 421: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	180, // 422: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	181, // 423: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	185, // 424: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	193, // 425: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	187, // 426: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	194, // 427: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	189, // 428: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	196, // 429: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	192, // 430: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	198, // 431: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	200, // 432: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	258, // 433: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	260, // 434: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	264, // 435: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	262, // 436: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	265, // 437: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	266, // 438: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	267, // 439: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	269, // 440: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	270, // 441: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	271, // 442: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	272, // 443: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	275, // 444: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	276, // 445: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	278, // 446: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	279, // 447: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	234, // 448: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	236, // 449: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	237, // 450: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	239, // 451: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	241, // 452: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	242, // 453: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	243, // 454: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	245, // 455: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	245, // 456: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	249, // 457: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	204, // 458: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	207, // 459: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	214, // 460: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	217, // 461: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	219, // 462: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	221, // 463: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	201, // 464: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	210, // 465: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	294, // 466: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	295, // 467: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	296, // 468: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	297, // 469: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	298, // 470: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	300, // 471: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	303, // 472: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	304, // 473: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	305, // 474: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	306, // 475: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	307, // 476: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	285, // 477: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	286, // 478: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	287, // 479: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	292, // 480: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	309, // 481: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	310, // 482: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	290, // 483: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	319, // 484: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	321, // 485: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	38,  // 486: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 487: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	37,  // 488: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 489: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	205, // 490: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	38,  // 491: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 492: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	35,  // 493: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	66,  // 494: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	38,  // 495: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	47,  // 496: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	38,  // 497: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 498: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 499: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	38,  // 500: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 501: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	27,  // 502: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	29,  // 503: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	47,  // 504: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	55,  // 505: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 506: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	57,  // 507: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	55,  // 508: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	47,  // 509: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	61,  // 510: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	73,  // 511: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	75,  // 512: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	77,  // 513: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	75,  // 514: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	81,  // 515: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	83,  // 516: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	87,  // 517: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	85,  // 518: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	92,  // 519: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	90,  // 520: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	90,  // 521: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	94,  // 522: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	96,  // 523: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 524: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	68,  // 525: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 526: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 527: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 528: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 529: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 530: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 531: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 532: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	98,  // 533: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	107, // 534: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	112, // 535: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	114, // 536: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	47,  // 537: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	120, // 538: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	124, // 539: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	124, // 540: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	124, // 541: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	126, // 542: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	47,  // 543: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 544: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 545: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	135, // 546: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	117, // 547: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	117, // 548: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	47,  // 549: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	137, // 550: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	103, // 551: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	139, // 552: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	105, // 553: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	144, // 554: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	144, // 555: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	146, // 556: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	47,  // 557: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 558: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 559: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	151, // 560: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	154, // 561: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	156, // 562: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	159, // 563: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	161, // 564: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	164, // 565: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	47,  // 566: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	169, // 567: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	172, // 568: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	174, // 569: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	174, // 570: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	174, // 571: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	47,  // 572: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	47,  // 573: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	182, // 574: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	186, // 575: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	195, // 576: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	188, // 577: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	195, // 578: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	190, // 579: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	197, // 580: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	47,  // 581: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	199, // 582: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	47,  // 583: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	259, // 584: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	261, // 585: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	259, // 586: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	263, // 587: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	259, // 588: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	259, // 589: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	268, // 590: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	274, // 591: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	274, // 592: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	274, // 593: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	273, // 594: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	274, // 595: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	277, // 596: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	274, // 597: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	280, // 598: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	235, // 599: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	235, // 600: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	238, // 601: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	240, // 602: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	235, // 603: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	235, // 604: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	244, // 605: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	247, // 606: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	248, // 607: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	250, // 608: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	205, // 609: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	208, // 610: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	215, // 611: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	218, // 612: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	220, // 613: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	222, // 614: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	202, // 615: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	211, // 616: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	312, // 617: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 618: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 619: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 620: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 621: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	301, // 622: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	312, // 623: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 624: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 625: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 626: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 627: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 628: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 629: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	288, // 630: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	320, // 631: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	312, // 632: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	311, // 633: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	291, // 634: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	320, // 635: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	322, // 636: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	486, // [486:637] is the sub-list for method output_type
-	335, // [335:486] is the sub-list for method input_type
-	335, // [335:335] is the sub-list for extension type_name
-	335, // [335:335] is the sub-list for extension extendee
-	0,   // [0:335] is the sub-list for field type_name
+	338, // 325: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	319, // 326: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	319, // 327: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	284, // 328: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	330, // 329: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	282, // 330: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	328, // 331: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	329, // 332: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	282, // 333: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	289, // 334: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	293, // 335: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	338, // 336: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 337: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 338: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	36,  // 339: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 340: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 341: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 342: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 343: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 344: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	65,  // 345: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	45,  // 346: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	46,  // 347: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 348: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 349: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 350: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 351: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 352: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 353: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 354: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 355: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	53,  // 356: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	54,  // 357: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	56,  // 358: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	58,  // 359: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	59,  // 360: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	60,  // 361: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	72,  // 362: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	74,  // 363: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	76,  // 364: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	78,  // 365: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	80,  // 366: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	82,  // 367: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	86,  // 368: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 369: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	91,  // 370: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 371: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	89,  // 372: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	93,  // 373: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	95,  // 374: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 375: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	67,  // 376: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 377: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 378: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 379: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 380: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 381: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 382: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 383: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	97,  // 384: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	106, // 385: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	111, // 386: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	113, // 387: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	118, // 388: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	119, // 389: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	121, // 390: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	122, // 391: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	123, // 392: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	125, // 393: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	131, // 394: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	132, // 395: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	133, // 396: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	134, // 397: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	115, // 398: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	116, // 399: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	140, // 400: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	136, // 401: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	102, // 402: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	138, // 403: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	104, // 404: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	142, // 405: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	143, // 406: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	143, // 407: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	147, // 408: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	148, // 409: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	149, // 410: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	150, // 411: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	153, // 412: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	155, // 413: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	158, // 414: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	160, // 415: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	163, // 416: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	167, // 417: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	168, // 418: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	171, // 419: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	173, // 420: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	178, // 421: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	179, // 422: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	180, // 423: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	180, // 424: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	181, // 425: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	185, // 426: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	193, // 427: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	187, // 428: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	194, // 429: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	189, // 430: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	196, // 431: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	192, // 432: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	198, // 433: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	200, // 434: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	258, // 435: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	260, // 436: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	264, // 437: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	262, // 438: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	265, // 439: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	266, // 440: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	267, // 441: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	269, // 442: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	270, // 443: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	271, // 444: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	272, // 445: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	275, // 446: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	276, // 447: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	278, // 448: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	279, // 449: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	234, // 450: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	236, // 451: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	237, // 452: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	239, // 453: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	241, // 454: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	242, // 455: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	243, // 456: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	245, // 457: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	245, // 458: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	249, // 459: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	204, // 460: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	207, // 461: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	214, // 462: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	217, // 463: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	219, // 464: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	221, // 465: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	201, // 466: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	210, // 467: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	320, // 468: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	322, // 469: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	294, // 470: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	295, // 471: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	296, // 472: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	297, // 473: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	298, // 474: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	300, // 475: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	303, // 476: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	304, // 477: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	305, // 478: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	306, // 479: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	307, // 480: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	285, // 481: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	286, // 482: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	287, // 483: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	292, // 484: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	309, // 485: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	310, // 486: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	290, // 487: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	324, // 488: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	326, // 489: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	38,  // 490: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 491: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	37,  // 492: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 493: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	205, // 494: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	38,  // 495: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 496: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 497: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	66,  // 498: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	38,  // 499: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	47,  // 500: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	38,  // 501: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 502: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 503: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	38,  // 504: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 505: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 506: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 507: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	47,  // 508: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	55,  // 509: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 510: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	57,  // 511: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	55,  // 512: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	47,  // 513: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	61,  // 514: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	73,  // 515: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	75,  // 516: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	77,  // 517: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	75,  // 518: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	81,  // 519: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	83,  // 520: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	87,  // 521: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 522: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	92,  // 523: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	90,  // 524: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	90,  // 525: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	94,  // 526: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	96,  // 527: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 528: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	68,  // 529: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 530: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 531: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 532: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 533: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 534: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 535: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 536: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	98,  // 537: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	107, // 538: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	112, // 539: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	114, // 540: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	47,  // 541: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	120, // 542: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	124, // 543: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	124, // 544: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	124, // 545: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	126, // 546: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	47,  // 547: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 548: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 549: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	135, // 550: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	117, // 551: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	117, // 552: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	47,  // 553: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	137, // 554: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	103, // 555: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	139, // 556: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	105, // 557: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	144, // 558: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	144, // 559: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	146, // 560: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	47,  // 561: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 562: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 563: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	151, // 564: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	154, // 565: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	156, // 566: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	159, // 567: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	161, // 568: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	164, // 569: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	47,  // 570: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	169, // 571: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	172, // 572: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	174, // 573: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	174, // 574: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	174, // 575: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	47,  // 576: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	47,  // 577: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	182, // 578: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	186, // 579: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	195, // 580: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	188, // 581: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	195, // 582: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	190, // 583: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	197, // 584: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	47,  // 585: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	199, // 586: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	47,  // 587: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	259, // 588: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	261, // 589: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	259, // 590: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	263, // 591: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	259, // 592: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	259, // 593: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	268, // 594: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	274, // 595: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	274, // 596: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	274, // 597: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	273, // 598: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	274, // 599: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	277, // 600: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	274, // 601: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	280, // 602: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	235, // 603: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	235, // 604: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	238, // 605: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	240, // 606: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	235, // 607: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	235, // 608: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	244, // 609: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	247, // 610: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	248, // 611: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	250, // 612: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	205, // 613: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	208, // 614: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	215, // 615: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	218, // 616: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	220, // 617: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	222, // 618: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	202, // 619: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	211, // 620: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	321, // 621: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	323, // 622: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	312, // 623: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 624: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 625: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 626: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 627: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	301, // 628: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	312, // 629: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 630: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 631: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 632: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 633: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 634: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	312, // 635: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	288, // 636: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	325, // 637: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	312, // 638: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	311, // 639: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	291, // 640: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	325, // 641: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	327, // 642: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	490, // [490:643] is the sub-list for method output_type
+	337, // [337:490] is the sub-list for method input_type
+	337, // [337:337] is the sub-list for extension type_name
+	337, // [337:337] is the sub-list for extension extendee
+	0,   // [0:337] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -28930,7 +29228,7 @@ func file_transport_vaultpb_vault_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   331,
+			NumMessages:   336,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -6124,6 +6124,8 @@ var Log_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Ceremonies_CollectCards_FullMethodName     = "/conclave.vault.v1.Ceremonies/CollectCards"
+	Ceremonies_OfferCard_FullMethodName        = "/conclave.vault.v1.Ceremonies/OfferCard"
 	Ceremonies_StartGenesis_FullMethodName     = "/conclave.vault.v1.Ceremonies/StartGenesis"
 	Ceremonies_CommitEntropy_FullMethodName    = "/conclave.vault.v1.Ceremonies/CommitEntropy"
 	Ceremonies_RevealEntropy_FullMethodName    = "/conclave.vault.v1.Ceremonies/RevealEntropy"
@@ -6152,6 +6154,10 @@ const (
 //
 // Ceremonies runs the ceremonies of custodians. The messages carry custodians' signatures, which every replica verifies.
 type CeremoniesClient interface {
+	// CollectCards tells every node which invitations to the first ceremony are valid, and returns the cards offered for them.
+	CollectCards(ctx context.Context, in *CollectCardsRequest, opts ...grpc.CallOption) (*CollectCardsReply, error)
+	// OfferCard leaves an invited custodian's public card for the administrator. It needs an invitation instead of a credential.
+	OfferCard(ctx context.Context, in *OfferCardRequest, opts ...grpc.CallOption) (*OfferCardReply, error)
 	// StartGenesis starts the ceremony that generates the master key and splits it into shares.
 	StartGenesis(ctx context.Context, in *StartGenesisRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// CommitEntropy records the hash of a custodian's random bytes, before any custodian reveals theirs.
@@ -6201,6 +6207,26 @@ type ceremoniesClient struct {
 
 func NewCeremoniesClient(cc grpc.ClientConnInterface) CeremoniesClient {
 	return &ceremoniesClient{cc}
+}
+
+func (c *ceremoniesClient) CollectCards(ctx context.Context, in *CollectCardsRequest, opts ...grpc.CallOption) (*CollectCardsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CollectCardsReply)
+	err := c.cc.Invoke(ctx, Ceremonies_CollectCards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *ceremoniesClient) OfferCard(ctx context.Context, in *OfferCardRequest, opts ...grpc.CallOption) (*OfferCardReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OfferCardReply)
+	err := c.cc.Invoke(ctx, Ceremonies_OfferCard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *ceremoniesClient) StartGenesis(ctx context.Context, in *StartGenesisRequest, opts ...grpc.CallOption) (*CeremonyReply, error) {
@@ -6409,6 +6435,10 @@ func (c *ceremoniesClient) GetViews(ctx context.Context, in *GetViewsRequest, op
 //
 // Ceremonies runs the ceremonies of custodians. The messages carry custodians' signatures, which every replica verifies.
 type CeremoniesServer interface {
+	// CollectCards tells every node which invitations to the first ceremony are valid, and returns the cards offered for them.
+	CollectCards(context.Context, *CollectCardsRequest) (*CollectCardsReply, error)
+	// OfferCard leaves an invited custodian's public card for the administrator. It needs an invitation instead of a credential.
+	OfferCard(context.Context, *OfferCardRequest) (*OfferCardReply, error)
 	// StartGenesis starts the ceremony that generates the master key and splits it into shares.
 	StartGenesis(context.Context, *StartGenesisRequest) (*CeremonyReply, error)
 	// CommitEntropy records the hash of a custodian's random bytes, before any custodian reveals theirs.
@@ -6460,6 +6490,12 @@ type CeremoniesServer interface {
 // pointer dereference when methods are called.
 type UnimplementedCeremoniesServer struct{}
 
+func (UnimplementedCeremoniesServer) CollectCards(context.Context, *CollectCardsRequest) (*CollectCardsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CollectCards not implemented")
+}
+func (UnimplementedCeremoniesServer) OfferCard(context.Context, *OfferCardRequest) (*OfferCardReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method OfferCard not implemented")
+}
 func (UnimplementedCeremoniesServer) StartGenesis(context.Context, *StartGenesisRequest) (*CeremonyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartGenesis not implemented")
 }
@@ -6539,6 +6575,42 @@ func RegisterCeremoniesServer(s grpc.ServiceRegistrar, srv CeremoniesServer) {
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&Ceremonies_ServiceDesc, srv)
+}
+
+func _Ceremonies_CollectCards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CollectCardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).CollectCards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_CollectCards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).CollectCards(ctx, req.(*CollectCardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ceremonies_OfferCard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OfferCardRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CeremoniesServer).OfferCard(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ceremonies_OfferCard_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CeremoniesServer).OfferCard(ctx, req.(*OfferCardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _Ceremonies_StartGenesis_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -6908,6 +6980,14 @@ var Ceremonies_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "conclave.vault.v1.Ceremonies",
 	HandlerType: (*CeremoniesServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CollectCards",
+			Handler:    _Ceremonies_CollectCards_Handler,
+		},
+		{
+			MethodName: "OfferCard",
+			Handler:    _Ceremonies_OfferCard_Handler,
+		},
 		{
 			MethodName: "StartGenesis",
 			Handler:    _Ceremonies_StartGenesis_Handler,

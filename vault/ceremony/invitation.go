@@ -50,12 +50,14 @@ func (i *Identity) Meet(c Contact) error {
 // Contacts are the clusters to which the custodian was invited.
 func (i *Identity) Contacts() []Contact { return slices.Clone(i.contacts) }
 
-// Invitation is the one file that somebody needs to become a custodian. It has no secret.
+// Invitation is the one file that somebody needs to become a custodian.
 type Invitation struct {
 	Name fsm.CustodianName `json:"name"`
 	Contact
 	// Purpose is the ceremony that is to come.
 	Purpose fsm.Purpose `json:"purpose"`
+	// Code lets the invited person send their card through the nodes: see Offer. Without it, they send the card as a file.
+	Code []byte `json:"code,omitempty"`
 }
 
 const invitationType = "CONCLAVE INVITATION"
@@ -75,6 +77,9 @@ func (v Invitation) Encode(letter string) ([]byte, error) {
 func (v Invitation) check() error {
 	if !v.Purpose.Deals() {
 		return fmt.Errorf("%w: it is not for a ceremony that deals shares", ErrIdentity)
+	}
+	if len(v.Code) != 0 && len(v.Code) != CodeSize {
+		return fmt.Errorf("%w: its code has %d bytes instead of %d", ErrIdentity, len(v.Code), CodeSize)
 	}
 	if err := CheckName(v.Name); err != nil {
 		return err

@@ -58,6 +58,7 @@ type Keeper struct {
 	unsealing *semaphore.Weighted // one seal, unseal or restore at a time
 	gathering gathering           // shares for the open unseal ceremony; whoever holds unsealing touches it
 
+	cards    mailbox
 	dealer   dealer
 	rotation rotation
 	restarts restarts
@@ -79,6 +80,7 @@ func New(cfg Config) *Keeper {
 	control.HandleFrom(k.plane, kindReturn, k.escrow.giveBack)
 	control.Handle(k.plane, kindHears, k.escrow.hears)
 	control.Handle(k.plane, kindShare, k.receiveShare)
+	control.Handle(k.plane, kindCards, k.cards.collect)
 	control.Handle(k.plane, kindView, k.signView)
 	control.Handle(k.plane, kindEntropy, func(ctx context.Context, e deliveredEntropy) (struct{}, error) {
 		return struct{}{}, k.dealer.receiveEntropy(ctx, e)

@@ -32,6 +32,7 @@ func CustodianCommand(env Env) *cobra.Command {
 			"conclave help new-custodian",
 	}
 	env = withBatch(env, cmd)
+	cmd.AddCommand(attendCommand(env))
 	cmd.AddCommand(acceptCommand(env), newCommand(env), showCommand(env), passphraseCommand(env), paperCommand(env), fromPaperCommand(env), answerCommand(env))
 	return cmd
 }
@@ -134,14 +135,24 @@ func warn(w io.Writer, format string, args ...any) {
 	}
 }
 
-// writeIdentity has a passphrase chosen, and makes the file of a new identity, and that of its card unless public is empty.
-func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, public string, phrase *passphraseFlags) (custodianView, error) {
+// createIdentity writes a new identity file. It returns the chosen passphrase, which the caller wipes even after an error.
+func createIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path string, phrase *passphraseFlags) ([]byte, error) {
 	harden.Holder(env.Stderr())
 	chosen, err := phrase.choose(cmd, env)
-	defer clear(chosen)
 	if err == nil {
 		err = id.Create(path, chosen)
 	}
+	if err == nil && len(chosen) == 0 {
+		warn(env.Stderr(),
+			"warning: %s is not encrypted: anyone who reads it has your share. To encrypt it: conclave custodian passphrase %[1]s", path)
+	}
+	return chosen, err
+}
+
+// writeIdentity has a passphrase chosen, and makes the file of a new identity, and that of its card unless public is empty.
+func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, public string, phrase *passphraseFlags) (custodianView, error) {
+	chosen, err := createIdentity(cmd, env, id, path, phrase)
+	defer clear(chosen)
 	if err != nil {
 		return custodianView{}, err
 	}
@@ -150,10 +161,6 @@ func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, pub
 			// Nobody knows the identity yet, so nothing is lost with it.
 			return custodianView{}, errors.Join(err, wholefile.Remove(path))
 		}
-	}
-	if len(chosen) == 0 {
-		warn(env.Stderr(),
-			"warning: %s is not encrypted: anyone who reads it has your share. To encrypt it: conclave custodian passphrase %[1]s", path)
 	}
 	view := identityView(id)
 	view.Identity, view.Public, view.Encrypted = path, public, len(chosen) > 0

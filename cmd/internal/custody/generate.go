@@ -53,11 +53,37 @@ func genesisCommand(env Env) *cobra.Command {
 
 // registerDealing adds the flags of every ceremony that deals shares.
 func registerDealing(cmd *cobra.Command, o *Options, exception *string) {
-	cmd.Flags().StringVar(exception, "exception", "",
-		"reason for letting one person hold two shares or manage enough custodians to unseal; shown to everyone and logged")
-	cmd.Flags().StringVar(&o.Roster, "roster", "", "expected verification `words` or hash of the ceremony (prompts if omitted)")
+	registerException(cmd, exception)
+	registerWords(cmd, &o.Roster)
 	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false,
 		"do not wait for the others: show who is next and exit; run the command again after their turn")
+}
+
+func registerException(cmd *cobra.Command, exception *string) {
+	cmd.Flags().StringVar(exception, "exception", "",
+		"reason for letting one person hold two shares or manage enough custodians to unseal; shown to everyone and logged")
+}
+
+func registerWords(cmd *cobra.Command, words *string) {
+	cmd.Flags().StringVar(words, "roster", "", "expected verification `words` or hash of the ceremony (prompts if omitted)")
+}
+
+// confirmWords asks whether everybody sees the same verification words.
+func confirmWords(env Env) func(context.Context, string) error {
+	return func(ctx context.Context, question string) error {
+		return inScripts(confirm(env)(ctx, question), "--roster WORDS")
+	}
+}
+
+func warnIfAllAreNeeded(env Env, threshold uint32, custodians int) {
+	if int(threshold) == custodians {
+		warn(env.Stderr(), "warning: all %d custodians will be needed, so one lost identity file loses every key permanently; consider "+
+			"aborting this ceremony and opening one with more custodians than the threshold", threshold)
+	}
+}
+
+func masterMade(r fsm.Roster) string {
+	return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodianNames(r))
 }
 
 func (f *genesisFlags) check() error {
@@ -95,10 +121,7 @@ func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (held *vaultpb.Ce
 			return nil, err
 		}
 		progress(env).sayf("ceremony %s is open", held.GetId())
-		if int(f.Threshold) == len(f.Custodians) {
-			warn(env.Stderr(), "warning: all %d custodians will be needed, so one lost identity file loses every key permanently; consider "+
-				"aborting this ceremony and opening one with more custodians than the threshold", f.Threshold)
-		}
+		warnIfAllAreNeeded(env, f.Threshold, len(f.Custodians))
 	}
 	if len(holders) == 0 {
 		return held, nil
@@ -108,9 +131,7 @@ func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (held *vaultpb.Ce
 		return nil, err
 	}
 	if interactive(cmd) || f.Threshold == 0 { // who opens it knows whom he chose
-		f.o.Confirm = func(ctx context.Context, question string) error {
-			return inScripts(confirm(env)(ctx, question), "--roster WORDS")
-		}
+		f.o.Confirm = confirmWords(env)
 	}
 	return Genesis(ctx, api, holders, f.o, progress(env))
 }
@@ -120,7 +141,7 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 	r := c.Roster
 	switch {
 	case c.Phase == fsm.PhaseDone:
-		return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodianNames(r)) +
+		return masterMade(r) +
 			whatYouHold(files, fmt.Sprintf("%d custodians open the cluster. You do it with:\n\n  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
 	case len(files) > 0:
 		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n", timeLeft(c, time.Now()))

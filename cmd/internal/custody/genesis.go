@@ -220,7 +220,11 @@ func (g *dealing) agree(ctx context.Context) error {
 }
 
 // compareWords is the question before shares are dealt.
-const compareWords = "Each of these people, and somebody at each node (conclave health), must read you the same words, in person or by telephone. Are these the right people, and did all read the same words?"
+const compareWords = "Each of these people, and somebody at each node (" + wordsAtNode + "), must read you the same words, " +
+	"in person or by telephone. Are these the right people, and did all read the same words?"
+
+// wordsAtNode names the commands that show the words on a node's machine.
+const wordsAtNode = "systemctl status conclave, or conclave health"
 
 // fitted returns a question with the cards of some people in it. If that is more than a screen, it asks about the cards first, a few at a time.
 func (g *dealing) fitted(ctx context.Context, question func(people string) string, people []fsm.Custodian) (string, error) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,10 +24,22 @@ import (
 // A custodian's three files have three endings, so that nobody sends the wrong one.
 const inviteEnding, identityEnding, cardEnding = ".invite", ".identity", ".card"
 
+// inviteFlags say where invitations go, and what they say.
+type inviteFlags struct {
+	dir, note string
+	addresses []string
+}
+
+func (f *inviteFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.dir, "out", ".", "`folder` for the files")
+	cmd.Flags().StringVar(&f.note, "note", "", "when and where the ceremony is, and whom to call")
+	listflag.Var(cmd.Flags(), &f.addresses, "reach-at",
+		"`addresses` at which custodians reach the nodes, if different from the advertised ones")
+}
+
 func inviteCommand(env Env) *cobra.Command {
 	var f identityFlags
-	var dir, note string
-	var addresses []string
+	var letters inviteFlags
 	cmd := &cobra.Command{
 		Use:   "invite NAME…",
 		Short: "Write an invitation file for each new custodian",
@@ -37,25 +50,25 @@ func inviteCommand(env Env) *cobra.Command {
 		Example: `  conclave ceremony invite alice bob carol --note "Tuesday at 10, by telephone: 555 0100"`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			files := each(names, func(name string) string { return filepath.Join(dir, name+inviteEnding) })
+			files := each(names, func(name string) string { return filepath.Join(letters.dir, name+inviteEnding) })
 			for _, name := range names {
 				if err := ceremony.CheckName(fsm.CustodianName(name)); err != nil {
 					return badUsage("%v", err)
 				}
 			}
-			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(files...)); err != nil {
+			if err := cmp.Or(os.MkdirAll(letters.dir, 0o700), vacant(files...)); err != nil {
 				return err
 			}
 			v, err := f.invitation(cmd.Context(), env)
 			if err != nil {
 				return f.orAsCustodian(err, "conclave ceremony invite NAME")
 			}
-			if len(addresses) > 0 {
-				v.Addresses = addresses
+			if len(letters.addresses) > 0 {
+				v.Addresses = letters.addresses
 			}
 			for i, name := range names {
 				v.Name = fsm.CustodianName(name)
-				text, err := v.Encode(letter(v, note))
+				text, err := v.Encode(letter(v, letters.note))
 				if err != nil {
 					return badUsage("%v", err)
 				}
@@ -73,10 +86,7 @@ func inviteCommand(env Env) *cobra.Command {
 				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n", strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, cardEnding)+also)
 		},
 	}
-	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the files")
-	cmd.Flags().StringVar(&note, "note", "", "when and where the ceremony is, and whom to call")
-	listflag.Var(cmd.Flags(), &addresses, "reach-at",
-		"`addresses` at which custodians reach the nodes, if different from the advertised ones")
+	letters.register(cmd)
 	f.register(cmd)
 	return cmd
 }
@@ -92,6 +102,10 @@ func (f *identityFlags) invitation(ctx context.Context, env Env) (v ceremony.Inv
 	if err != nil {
 		return v, err
 	}
+	return invitationOf(ctx, conn)
+}
+
+func invitationOf(ctx context.Context, conn grpc.ClientConnInterface) (v ceremony.Invitation, _ error) {
 	api := vaultpb.NewClusterClient(conn)
 	s, err := api.Status(ctx, &vaultpb.StatusRequest{})
 	if err != nil {
@@ -116,7 +130,7 @@ func joinCommand(p fsm.Purpose, identity string) string {
 // letter is the part of an invitation that people read.
 func letter(v ceremony.Invitation, note string) string {
 	if note != "" {
-		note = "From who invites you: " + quote.Line(note) + "\n\n"
+		note = "From the person who invites you: " + quote.Line(note) + "\n\n"
 	}
 	return fmt.Sprintf(`You are asked to be a custodian of a key vault, under the name %[1]s.
 
@@ -124,24 +138,36 @@ You will hold one share of its master key. Your share alone opens nothing.
 Together with other custodians you open the vault after all its machines were
 off, which may be at night. You need the program conclave, and this file.
 
-%[2]s1. Now, on your own computer. It asks who you are, and for a passphrase:
-
-     conclave custodian accept %[1]s%[3]s
-
-2. Send %[1]s%[4]s to who invited you. Never send %[1]s%[5]s to anybody.
-
-3. When you are told that the ceremony is open, call the other custodians, and:
-
-     %[6]s
+%[2]s%[3]s
 
    It shows sixteen words. Say yes only if everybody reads you the same ones.
 
 To read first: conclave help new-custodian
 To practise, with nothing at stake: conclave rehearse
 
-Cluster: %[7]s
-Nodes: %[8]s
-`, v.Name, note, inviteEnding, cardEnding, identityEnding, joinCommand(v.Purpose, string(v.Name)+identityEnding), v.ClusterID, strings.Join(v.Addresses, " "))
+Cluster: %[4]s
+Nodes: %[5]s
+`, v.Name, note, letterSteps(v), v.ClusterID, strings.Join(v.Addresses, " "))
+}
+
+func letterSteps(v ceremony.Invitation) string {
+	if len(v.Code) > 0 {
+		return fmt.Sprintf(`1. Do not pass this file on: it lets its holder apply under your name.
+
+2. At the agreed time, call the other custodians. Then run this on your own
+   computer. It asks who you are, and for a passphrase:
+
+     conclave custodian join %s%s`, v.Name, inviteEnding)
+	}
+	return fmt.Sprintf(`1. Now, on your own computer. It asks who you are, and for a passphrase:
+
+     conclave custodian accept %[1]s%[2]s
+
+2. Send %[1]s%[3]s back. Never send %[1]s%[4]s to anybody.
+
+3. When you are told that the ceremony is open, call the other custodians, and:
+
+     %[5]s`, v.Name, inviteEnding, cardEnding, identityEnding, joinCommand(v.Purpose, string(v.Name)+identityEnding))
 }
 
 func readInvitation(path string) (ceremony.Invitation, error) {
@@ -169,6 +195,14 @@ func (f *declarationFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Person, "person", "", "your full `name`")
 	cmd.Flags().StringVar(&f.Organisation, "organisation", "", "the `name` of the company or organisation that you work for")
 	cmd.Flags().StringVar(&f.Superior, "superior", "", "the full `name` of the person to whom you report, or "+nobody)
+}
+
+// declare asks for what the flags have not said, and puts it on the identity's card.
+func (f *declarationFlags) declare(cmd *cobra.Command, env Env, id *ceremony.Identity) error {
+	if err := f.settle(cmd, env); err != nil {
+		return err
+	}
+	return f.set(id)
 }
 
 // settle has a person say who he is, and read it once more: a card is hard to change.
@@ -254,10 +288,7 @@ func acceptCommand(env Env) *cobra.Command {
 			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(base+identityEnding, base+cardEnding), id.Meet(v.Contact)); err != nil {
 				return err
 			}
-			if err := declared.settle(cmd, env); err != nil {
-				return err
-			}
-			if err := declared.set(id); err != nil {
+			if err := declared.declare(cmd, env, id); err != nil {
 				return err
 			}
 			view, err := writeIdentity(cmd, env, id, base+identityEnding, base+cardEnding, &phrase)

@@ -109,6 +109,9 @@ func (l leaver) tries(p *process, when string) {
 				strings.HasSuffix(method, "/RelayLogin") || strings.HasSuffix(method, "/GetPublished"); anybody && status.Code(err) == codes.NotFound {
 				continue // there is no provider
 			}
+			if strings.HasSuffix(method, "/OfferCard") && status.Code(err) == codes.InvalidArgument {
+				continue // it needs an invitation instead of a credential
+			}
 			if strings.Contains(method, "Tang") && status.Code(err) == codes.PermissionDenied {
 				continue // Tang has no login, and goes by the caller's network
 			}

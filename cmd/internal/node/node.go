@@ -368,6 +368,7 @@ func (n *node) serve(ctx context.Context) error {
 		return n.api.Run(ctx)
 	})
 	health := start("health", n.health.Run)
+	status := start("status", n.showStatus)
 	n.log.Info("running", "api", n.cfg.API.Advertise, "cluster", n.cfg.Cluster.Advertise, "version", n.version)
 	var reason error
 	select {
@@ -375,7 +376,7 @@ func (n *node) serve(ctx context.Context) error {
 	case reason = <-failed:
 	case reason = <-n.fatal:
 	}
-	for _, p := range []*part{api, health, alerts, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk} {
+	for _, p := range []*part{api, health, status, alerts, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk} {
 		reason = errors.Join(reason, p.stop())
 	}
 	return reason

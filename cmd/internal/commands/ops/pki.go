@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -14,7 +13,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,7 +33,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
-	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -316,7 +313,7 @@ func signInto(cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificat
 	if files.ca == "" { // it lies there already
 		return reply, pair, nil
 	}
-	return reply, pair, keepCA(files.ca, CertificatePEM(reply.GetCa()))
+	return reply, pair, cli.KeepCA(files.ca, CertificatePEM(reply.GetCa()))
 }
 
 // notRepeatable takes back the advice to repeat the request by its id: a repeat would have another key, which the cluster must
@@ -352,50 +349,6 @@ func CertificatePEM(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// keepCA writes the certificate of the cluster's authority, also over that of a former one. What else is there is left alone: it may be what other programs trust.
-func keepCA(path string, text []byte) error {
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // its folder may be read-only, or shared with other programs
-		if there, _ := textfile.Read(path, textfile.MaxPEM); bytes.Contains(textfile.Text(there), text) { // also among others
-			return nil
-		}
-	}
-	err := wholefile.Create(path, text, 0o644)
-	if !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	there, err := textfile.Read(path, textfile.MaxPEM)
-	if err != nil || bytes.Equal(there, text) {
-		return err
-	}
-	if !sameCluster(there, text) {
-		return fmt.Errorf("%s holds another cluster's CA certificate and is not overwritten; get this cluster's with: conclave pki authority --out FILE", path)
-	}
-	return replaceCA(path, text)
-}
-
-// replaceCA keeps mode and owner: who could read the file goes on.
-func replaceCA(path string, text []byte) error {
-	next := path + ".new"
-	if err := wholefile.Replace(next, text); err != nil {
-		return err
-	}
-	return takePlace(next, path)
-}
-
-// sameCluster: both are authorities of one cluster, and nobody else's.
-func sameCluster(a, b []byte) bool {
-	one, errOne := pki.ParseTrusted(a)
-	two, errTwo := pki.ParseTrusted(b)
-	if errOne != nil || errTwo != nil {
-		return false
-	}
-	cluster, err := two.Cluster()
-	return err == nil && !slices.ContainsFunc(one, func(c *x509.Certificate) bool {
-		of, err := pki.Trusted{c}.Cluster()
-		return err != nil || of != cluster
-	})
-}
-
 func pkiAuthority(e *cli.Env) *cobra.Command {
 	var out string
 	c := &cobra.Command{
@@ -418,7 +371,7 @@ run:
 				return e.WriteOutput(out, CertificatePEM(reply.GetCertificate()))
 			}
 			if out != "" {
-				if err := keepCA(out, CertificatePEM(reply.GetCertificate())); err != nil {
+				if err := cli.KeepCA(out, CertificatePEM(reply.GetCertificate())); err != nil {
 					return err
 				}
 				e.Say("%s now contains the current CA certificate", out)

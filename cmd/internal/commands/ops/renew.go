@@ -158,7 +158,7 @@ func renewCA(e *cli.Env, cmd *cobra.Command, cfg client.Config) error {
 // refreshCA has this client know the present authority. If it cannot, the former one is good enough until its end.
 func refreshCA(e *cli.Env, text []byte) {
 	path := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
-	if err := keepCA(path, text); err != nil {
+	if err := cli.KeepCA(path, text); err != nil {
 		e.Say("warning: the cluster has a new CA, but %s could not be replaced: %v; write it elsewhere with: "+
 			"conclave pki authority --out FILE", path, err)
 	}
@@ -233,14 +233,14 @@ func (f certificateFiles) lock(ctx context.Context) (unlock func(), err error) {
 func (f certificateFiles) install() error {
 	next := f.drafts()
 	for draft, present := range map[string]string{next.key: f.key, next.certificate: f.certificate} {
-		if err := readableAs(draft, present); err != nil { // before anything is replaced
+		if err := cli.ReadableAs(draft, present); err != nil { // before anything is replaced
 			return err
 		}
 	}
-	if err := takePlace(next.key, f.key); err != nil {
+	if err := cli.TakePlace(next.key, f.key); err != nil {
 		return err
 	}
-	return takePlace(next.certificate, f.certificate)
+	return cli.TakePlace(next.certificate, f.certificate)
 }
 
 // replaceable says why a file cannot be replaced by one that the same people and programs can read. It leaves what is there.
@@ -256,7 +256,7 @@ func replaceable(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(readableAs(probe.Name(), path), probe.Close(), os.Remove(probe.Name()))
+	return errors.Join(cli.ReadableAs(probe.Name(), path), probe.Close(), os.Remove(probe.Name()))
 }
 
 // takeUp ends a renewal that was interrupted: after the key had taken its place the certificate follows, before that nothing was changed.
@@ -266,7 +266,7 @@ func (f certificateFiles) takeUp() error {
 		return errors.Join(os.Remove(next.key), ignoreAbsent(os.Remove(next.certificate)))
 	}
 	if _, err := os.Lstat(next.certificate); err == nil {
-		return errors.Join(readableAs(next.certificate, f.certificate), takePlace(next.certificate, f.certificate))
+		return errors.Join(cli.ReadableAs(next.certificate, f.certificate), cli.TakePlace(next.certificate, f.certificate))
 	}
 	return nil
 }
@@ -276,22 +276,4 @@ func ignoreAbsent(err error) error {
 		return nil
 	}
 	return err
-}
-
-// readableAs gives a new file the mode, owner and group of the one that it is to replace: who could read that goes on, whoever renews, and nobody else comes to it.
-func readableAs(draft, present string) error {
-	was, err := os.Stat(present)
-	if err = errors.Join(err, cli.OwnedAs(draft, present)); err != nil {
-		return err
-	}
-	return os.Chmod(draft, was.Mode().Perm())
-}
-
-// takePlace moves a file over another, which may be at the end of a link.
-func takePlace(from, to string) error {
-	to, err := filepath.EvalSymlinks(to)
-	if err != nil {
-		return err
-	}
-	return os.Rename(from, to)
 }

@@ -77,7 +77,7 @@ func readJoinToken(ctx context.Context, env *cli.Env) (members.JoinToken, error)
 	text, err := pasted(ctx, env)
 	defer clear(text)
 	if err != nil {
-		return members.JoinToken{}, fmt.Errorf("reading the join token: %w", err)
+		return members.JoinToken{}, fmt.Errorf("reading the join token: %w; it can also come from a file: conclave join < FILE", err)
 	}
 	// Mail and chat programs break long lines.
 	text = bytes.Join(bytes.Fields(textfile.Unmarked(text)), nil)

@@ -1,0 +1,194 @@
+package e2e_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+)
+
+// newSite runs first-cluster.md on one machine. Flags stand in for separate hosts, and the test stands in for systemd.
+type newSite struct {
+	*ownCluster
+	t        *testing.T
+	page     *manualtest.Page
+	desk     *sitter // the administrator
+	commands int     // invocations of conclave that the page asks for
+	notices  []net.PacketConn
+}
+
+var invocation = regexp.MustCompile(`(^|\| )conclave `)
+
+// shell runs a line of the page in the administrator's folder, and returns what it printed.
+func (s *newSite) shell(line, stdin string) (stdout, stderr string) {
+	s.t.Helper()
+	line = strings.NewReplacer("ssh n1 ", "", "sudo -u conclave ", "").Replace(line)
+	s.commands += len(invocation.FindAllString(line, -1))
+	ctx, cancel := context.WithTimeout(s.t.Context(), commandTime)
+	defer cancel()
+	var said strings.Builder
+	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", invocation.ReplaceAllString(line, "${1}'"+program+"' "))
+	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = s.desk.dir, s.admin.environ(), strings.NewReader(stdin), &said
+	out, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%s: %v\n%s%s", line, err, out, &said)
+	}
+	return string(out), said.String()
+}
+
+func (s *newSite) machine(n *member) string {
+	return fmt.Sprintf(" --config %s --api %s --cluster %s", n.config(), n.api, free(s.t, 1)[0])
+}
+
+// enable starts a node with a notification socket, as the packaged unit does.
+func (s *newSite) enable(line string, n *member) {
+	s.t.Helper()
+	if !strings.HasSuffix(line, "systemctl enable --now conclave") {
+		s.t.Fatalf("%q does not start the service", line)
+	}
+	name := "@conclave-test-" + n.api
+	socket, err := net.ListenPacket("unixgram", name)
+	s.desk.must(err)
+	s.t.Cleanup(func() { _ = socket.Close() })
+	s.notices, s.env = append(s.notices, socket), append(s.env, "NOTIFY_SOCKET="+name)
+	s.start(s.t, n)
+}
+
+// everyNodeShows waits for a line of systemctl status.
+func (s *newSite) everyNodeShows(status string) {
+	s.t.Helper()
+	for _, socket := range s.notices {
+		s.desk.must(socket.SetDeadline(time.Now().Add(time.Minute)))
+		for b, n := make([]byte, 4096), 0; string(b[:n]) != "STATUS="+status; {
+			var err error
+			n, _, err = socket.ReadFrom(b)
+			s.desk.must(err)
+		}
+	}
+}
+
+func (s *newSite) setUpNodes() {
+	for i, api := range free(s.t, 3) {
+		id := fmt.Sprintf("n%d", i+1)
+		s.nodes = append(s.nodes, &member{id: id, api: api, dir: filepath.Join(s.dir, id)})
+	}
+	s.shell(s.page.Line(), "")
+	s.shell(strings.Replace(s.page.Line(), " init", " init --node n1"+s.machine(s.nodes[0]), 1), "")
+	s.enable(s.page.Line(), s.nodes[0])
+	s.shell(strings.Replace(s.page.Line(), "10.0.0.1:7443,10.0.0.2:7443,10.0.0.3:7443", strings.Join(s.addresses(), ","), 1), "")
+	out, _ := s.shell(s.page.Line(), "")
+	tokens, join, enable := strings.Fields(out), s.page.Line(), s.page.Line()
+
+	s.commands++
+	operator := newSitter(s.t).runs(strings.Fields("join" + s.machine(s.nodes[1]))...)
+	operator.answers("not shown): ", tokens[0])
+	operator.ends(0, "Node n2 has joined")
+	if strings.Contains(operator.screen, tokens[0][20:]) {
+		s.t.Error("the token is on the screen")
+	}
+	s.enable(enable, s.nodes[1])
+
+	// The wrong token leaves no settings in the way of the right one, which a mail program has wrapped.
+	s.admin.input([]byte(tokens[0])).refuses(s.t, 1, "used", strings.Fields("join"+s.machine(s.nodes[2]))...)
+	s.shell(join+s.machine(s.nodes[2]), "\ufeff"+tokens[1][:76]+"\r\n"+tokens[1][76:]+"\r\n")
+	s.enable(enable, s.nodes[2])
+}
+
+func (s *newSite) invited(name string) *sitter {
+	o := newSitter(s.t)
+	o.must(os.WriteFile(filepath.Join(o.dir, name+".invite"), read(s.t, filepath.Join(s.desk.dir, name+".invite")), 0o644))
+	return o
+}
+
+func (o *sitter) isInterrupted() {
+	o.t.Helper()
+	o.must(o.cmd.Process.Kill())
+	o.ends(-1)
+}
+
+// holdCeremony interrupts both sides on the way. Commands that resume are not counted.
+func (s *newSite) holdCeremony() {
+	host, join := s.page.Args("ceremony host"), s.page.Command("custodian join")
+	s.commands++
+	s.desk.runs(host...).sees("waiting for alice, bob, carol to accept")
+	people := map[string]*sitter{}
+	for _, name := range custodians {
+		s.commands++
+		people[name] = s.invited(name).runs(manualtest.Split(join, "alice", name)...)
+		people[name].introduces(name+" Example", "nobody")
+		s.desk.sees("accepted by " + name)
+		if name == "alice" {
+			people[name].sees("waiting for the other custodians")
+			people[name].isInterrupted()
+			s.desk.isInterrupted()
+			s.desk.runs(host...).sees("waiting for bob, carol to accept")
+		}
+	}
+	s.desk.sees("Step 2 of 3")
+	words := wordsIn(s.t, s.desk.sees("waiting for"))
+	if line := s.page.Line(); line != "systemctl status conclave" {
+		s.t.Errorf("%q does not show the words", line)
+	}
+	s.everyNodeShows("sealed; verification words: " + words)
+	s.desk.isInterrupted()
+
+	people["alice"].runs(manualtest.Says(s.t, "new-custodian.md", "custodian join")...).opens()
+	s.admin.refuses(s.t, 1, "another threshold", append(host, "--threshold", "3")...)
+	s.desk.runs(host...).sees("Step 2 of 3")
+	for name, o := range people {
+		if got := wordsIn(s.t, o.answers(yesOrNo, "yes")); got != words {
+			s.t.Errorf("%s sees %q, and the administrator %q", name, got, words)
+		}
+	}
+	for name, o := range people {
+		o.ends(0, "Your share is now in "+name+".identity")
+	}
+	s.desk.ends(0, "The cluster is unsealed")
+	s.everyNodeShows("unsealed; verification words: " + words)
+	s.invited("bob").runs(append(manualtest.Split(join, "alice", "bob"), append(declares("eve"), "--batch")...)...).
+		ends(1, "another card under your name")
+}
+
+func TestTheFirstClusterTakesTwelveCommands(t *testing.T) {
+	t.Parallel()
+	s := &newSite{ownCluster: unplanned(t), t: t, page: manualtest.Open(t, "first-cluster.md"), desk: newSitter(t)}
+	s.admin = s.admin.with("HOME", s.desk.dir)
+	s.admin.dir = s.desk.dir
+	s.setUpNodes()
+	caFile := filepath.Join(s.desk.dir, "admin", "ca.crt")
+	temporary := read(t, caFile)
+	s.desk.must(os.Chmod(caFile, 0o640))
+	s.holdCeremony()
+
+	ca := read(t, caFile)
+	if bytes.Contains(ca, temporary) || string(ca) != s.admin.ok(t, "pki", "authority", "--out", "-").out {
+		t.Errorf("the administrator does not trust exactly the cluster's own CA:\n%s", ca)
+	}
+	mode(t, caFile, 0o640)
+	for s.page.Peek() != "" {
+		if _, said := s.shell(s.page.Line(), ""); strings.Contains(said, "warning") {
+			t.Error(said)
+		}
+	}
+	s.admin.input([]byte("hello\n")).ok(t, "verify", "payments/eu", "--signature-file", "hello.sig")
+	if s.commands != 12 {
+		t.Errorf("the page promises twelve commands, and has %d", s.commands)
+	}
+	eventually(t, time.Minute, "every node has saved a backup", func() error {
+		for _, n := range s.nodes {
+			if found, _ := filepath.Glob(filepath.Join(n.dir, "node-backups", "*.backup")); len(found) == 0 {
+				return fmt.Errorf("%s has none", n.id)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// KeepCA writes the certificate of the cluster's authority, also over that of a former one.
+// What else is there is left alone: it may be what other programs trust.
+func KeepCA(path string, text []byte) error {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // its folder may be read-only, or shared with other programs
+		if there, _ := textfile.Read(path, textfile.MaxPEM); bytes.Contains(textfile.Text(there), text) { // also among others
+			return nil
+		}
+	}
+	err := wholefile.Create(path, text, 0o644)
+	if !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	there, err := textfile.Read(path, textfile.MaxPEM)
+	if err != nil || bytes.Equal(there, text) {
+		return err
+	}
+	if !sameCluster(there, text) {
+		return fmt.Errorf("%s holds another cluster's CA certificate and is not overwritten; get this cluster's with: "+
+			"conclave pki authority --out FILE", path)
+	}
+	return replaceCA(path, text)
+}
+
+// replaceCA keeps mode and owner: who could read the file goes on.
+func replaceCA(path string, text []byte) error {
+	next := path + ".new"
+	if err := wholefile.Replace(next, text); err != nil {
+		return err
+	}
+	return TakePlace(next, path)
+}
+
+// sameCluster: both are authorities of one cluster, and nobody else's.
+func sameCluster(a, b []byte) bool {
+	one, errOne := pki.ParseTrusted(a)
+	two, errTwo := pki.ParseTrusted(b)
+	if errOne != nil || errTwo != nil {
+		return false
+	}
+	cluster, err := two.Cluster()
+	return err == nil && !slices.ContainsFunc(one, func(c *x509.Certificate) bool {
+		of, err := pki.Trusted{c}.Cluster()
+		return err != nil || of != cluster
+	})
+}
+
+// ReadableAs gives a new file the mode, owner and group of the one that it is to replace, so that the same users can read it.
+func ReadableAs(draft, present string) error {
+	was, err := os.Stat(present)
+	if err = errors.Join(err, OwnedAs(draft, present)); err != nil {
+		return err
+	}
+	return os.Chmod(draft, was.Mode().Perm())
+}
+
+// TakePlace moves a file over another, which may be at the end of a link.
+func TakePlace(from, to string) error {
+	to, err := filepath.EvalSymlinks(to)
+	if err != nil {
+		return err
+	}
+	return os.Rename(from, to)
+}

@@ -1,0 +1,98 @@
+package server
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/ports"
+)
+
+func TestDraftedSettings(t *testing.T) {
+	free, err := ports.Reserve(2)
+	must(t, err)
+	t.Cleanup(func() { _ = free.Close() })
+	busy, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { _ = busy.Close() })
+	dir := filepath.Join(t.TempDir(), `Zürich: "a" #1 \ {x}`)
+	file := filepath.Join(dir, "n1.yaml")
+	load := func(flags ...string) (config.Config, error) {
+		var d draftFlags
+		cmd := &cobra.Command{}
+		d.register(cmd)
+		must(t, cmd.ParseFlags(append([]string{"--config", file, "--node", "null", "--api", free.Addrs[0], "--cluster", free.Addrs[1]}, flags...)))
+		return d.load(cmd)
+	}
+	for want, flags := range map[string][]string{
+		"the PIN would be in the data":     {"--data-dir", dir},
+		"the backups would be in the data": {"--backup-dir", filepath.Join(dir, "n1-data", "b")},
+		"not reachable":                    {"--api", "0.0.0.0"},
+		"already in use":                   {"--api", busy.Addr().String()},
+		"are both":                         {"--cluster", free.Addrs[0]},
+		"without a port":                   {"--advertise", "localhost:1"},
+		"node:":                            {"--node", "a\nb: c"},
+		"hsm.pkcs11.module":                {"--pkcs11-token", "vault"},
+		"not a directory":                  {"--backup-dir", filepath.Join(file, "b")},
+	} {
+		_, err := load(flags...)
+		if _, absent := os.Stat(file); err == nil || !strings.Contains(err.Error(), want) || absent == nil {
+			t.Fatalf("%q: %v, want %q and no file", flags, err, want)
+		}
+	}
+	for range 2 {
+		cfg, err := load("--advertise", "::1")
+		must(t, err)
+		if cfg.Node != "null" || cfg.HSM.PIN.File != filepath.Join(dir, "n1.pin") || !strings.HasPrefix(cfg.API.Advertise, "[::1]:") {
+			t.Errorf("%+v", cfg)
+		}
+		_, err = os.Stat(cfg.Backup.Directory)
+		must(t, err)
+	}
+	if _, err := load("--datacenter", "other"); err == nil || !strings.Contains(err.Error(), "no effect") {
+		t.Errorf("other flags for an existing file: %v", err)
+	}
+}
+
+func TestChooseAddress(t *testing.T) {
+	for _, c := range []struct{ local, peer, want string }{
+		{"127.0.0.1/8 fe80::1/64 2001:db8::1/64 192.0.2.1/24", "", "192.0.2.1"},
+		{"127.0.0.1/8 2001:db8::1/64", "", "2001:db8::1"},
+		{"198.51.100.2/24 192.0.2.2/24", "192.0.2.1", "192.0.2.2"},
+		{"198.51.100.2/24 192.0.2.2/24", "", ""},
+		{"127.0.0.1/8", "", ""},
+	} {
+		var local []netip.Prefix
+		for p := range strings.FieldsSeq(c.local) {
+			local = append(local, netip.MustParsePrefix(p))
+		}
+		peer, _ := netip.ParseAddr(c.peer) // zero if there is none
+		if got, err := chooseAddress(local, peer); got != c.want || (err == nil) != (c.want != "") {
+			t.Errorf("%+v: %q, %v", c, got, err)
+		}
+	}
+}
+
+func TestTheDefaultsFitThePackage(t *testing.T) {
+	state := filepath.Dir(packagedData)
+	for name, lines := range map[string][]string{
+		"conclave.service": {
+			"--config " + packagedConfig, "ReadWritePaths=-" + packagedBackups, "StateDirectory=" + filepath.Base(state), "NotifyAccess=main",
+		},
+		"conclave.tmpfiles": {"d " + state + " ", "d " + packagedBackups + " ", "d " + filepath.Dir(packagedPIN) + " "},
+	} {
+		text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "scripts", "package", name))
+		must(t, err)
+		for _, line := range lines {
+			if !strings.Contains(string(text), line) {
+				t.Errorf("%s lacks %q", name, line)
+			}
+		}
+	}
+}
