@@ -142,7 +142,7 @@ func (s *newSite) holdCeremony() {
 	s.desk.isInterrupted()
 
 	people["alice"].runs(manualtest.Says(s.t, "new-custodian.md", "custodian join")...).opens()
-	s.admin.refuses(s.t, 1, "another threshold", append(host, "--threshold", "3")...)
+	s.admin.refuses(s.t, 1, "another threshold", "ceremony", "host", "alice", "bob", "carol", "--threshold", "3")
 	s.desk.runs(host...).sees("Step 2 of 3")
 	for name, o := range people {
 		if got := wordsIn(s.t, o.answers(yesOrNo, "yes")); got != words {

@@ -44,6 +44,11 @@ func replaceCA(path string, text []byte) error {
 	if err := wholefile.Replace(next, text); err != nil {
 		return err
 	}
+	if ReadableAs(next, path) != nil { // the owner is another user; the certificate is public
+		if err := os.Chmod(next, 0o644); err != nil {
+			return err
+		}
+	}
 	return TakePlace(next, path)
 }
 
