@@ -43,6 +43,7 @@ func begin(t *testing.T) *containers {
 	}
 	c.image = c.project + ":dev"
 	c.settings = []string{"CONCLAVE_HOME=" + c.home, "COMPOSE_PROJECT_NAME=" + c.project, "CONCLAVE_IMAGE=" + c.image, "CONCLAVE_WAN=" + c.wan}
+	c.settings = append(c.settings, "XDG_CONFIG_HOME="+t.TempDir()) // away from the developer's own contexts
 	reserved, err := ports.Reserve(len(nodes))
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 func call(t *testing.T, args ...string) (out, progress bytes.Buffer, err error) {
 	t.Helper()
 	root := cli.Root(cli.Deps{
-		Stdin: strings.NewReader(""), Stdout: &out, Stderr: &progress, Getenv: os.Getenv,
+		Stdin: strings.NewReader(""), Stdout: &out, Stderr: &progress, Getenv: func(string) string { return "" },
 		Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{Command(env)} },
 	})
 	root.SetArgs(append([]string{"bench"}, args...))

@@ -39,6 +39,9 @@ type Completer func(ctx context.Context, c *client.Client, cmd *cobra.Command, a
 // Completing makes a shell completion of ask. A shell has nowhere to show an error, so there is nothing to offer then.
 func (e *Env) Completing(ask Completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+		if e.selectContext(cmd) != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), e.Deps.CompletionTime)
 		defer cancel()
 		found, err := e.quietly(func(c *client.Client) ([]string, error) { return ask(ctx, c, cmd, args, typed) })

@@ -9,6 +9,6 @@
 //
 // Completing (complete.go) never asks a person, never writes, and says nothing where it has nothing to offer.
 //
-// It decides nothing about keys: that is the cluster's. It holds no state between commands but the results files of bulk, and every goroutine it starts has
-// ended when a command returns.
+// It decides nothing about keys: that is the cluster's. Between commands it keeps only contexts, sessions and the results files of bulk.
+// Every goroutine it starts has ended when a command returns.
 package cli

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -43,11 +44,15 @@ type Env struct {
 	loud    func()          // ends the quiet that the first Prompt began; nil: there was none
 	Ctx     context.Context // of that command: a prompt or an input ends with it
 	looks   *Look
+
+	selected    selection
+	unannounced atomic.Bool // the command is destructive, and has not named its cluster yet
 }
 
 // globals are the flags of every command.
 type globals struct {
 	addr, CaCert, Cert, Key string
+	context                 string
 	TokenFile               string
 	Discover                bool
 	timeout                 time.Duration
@@ -61,6 +66,8 @@ type globals struct {
 }
 
 func (e *Env) globalFlags(f *pflag.FlagSet) {
+	f.StringVar(&e.Flags.context, "context", "", "`name` of the saved context to use instead of the current one")
+	f.Lookup("context").Value = &single{Value: f.Lookup("context").Value}
 	f.StringVar(&e.Flags.addr, "addr", "", "addresses of nodes, comma separated (CONCLAVE_ADDR)")
 	f.StringVar(&e.Flags.CaCert, "cacert", "", "`file` with the cluster's CA certificate (CONCLAVE_CACERT)")
 	f.StringVar(&e.Flags.Cert, "cert", "", "`file` with your certificate (CONCLAVE_CERT)")
@@ -80,12 +87,12 @@ func (e *Env) globalFlags(f *pflag.FlagSet) {
 	f.StringVar(&e.Flags.Field, "field", "", "print only the field at this `path`, for example versions.0.state")
 }
 
-// Setting is a flag's value, else that of the environment variable.
+// Setting is a flag's value, else that of the environment variable, else that of the context.
 func (e *Env) Setting(flag, variable string) string {
 	if flag != "" {
 		return flag
 	}
-	return e.Deps.Getenv(variable)
+	return cmp.Or(e.Deps.Getenv(variable), e.selected.settings[variable])
 }
 
 func (e *Env) Config() (client.Config, error) {
@@ -96,13 +103,18 @@ func (e *Env) Config() (client.Config, error) {
 	return cfg, err
 }
 
-// HasToken reports whether the flags or the environment give an API token.
+// HasToken reports whether the flags, the environment or the context give an API token.
 func (e *Env) HasToken() bool {
 	return e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE") != "" || e.Getenv("CONCLAVE_TOKEN") != ""
 }
 
 // LoadToken puts that token into a configuration; for who has neither token nor certificate, the session of his login.
 func (e *Env) LoadToken(cfg *client.Config) error {
+	if e.HasToken() && e.selected.settings["CONCLAVE_TOKEN_FILE"] == "" {
+		if err := e.MaySendToken(e.Flags.TokenFile); err != nil {
+			return err
+		}
+	}
 	cfg.APIToken = strings.TrimSpace(e.Getenv("CONCLAVE_TOKEN"))
 	file := e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE")
 	if file == "" && cfg.APIToken == "" && len(cfg.Certificate.Certificate) == 0 {
@@ -125,17 +137,21 @@ func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
 	cfg.Logger = slog.New(&waiting{Handler: slog.DiscardHandler, say: e.Say})
 	ca := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
 	switch {
+	case e.selected.err != nil:
+		return cfg, e.selected.err
 	case len(cfg.Addresses) == 0:
-		return cfg, BadArgument("no node address is set", "export CONCLAVE_ADDR=host:port   (or --addr)")
+		return cfg, BadArgument("no node address is set", "export CONCLAVE_ADDR=host:port   (or --addr), or see: conclave help contexts")
 	case ca == "":
 		return cfg, BadArgument("the cluster's CA certificate is not set", "export CONCLAVE_CACERT=FILE   (or --cacert)")
 	case (cert == "") != (key == ""):
 		return cfg, BadArgument("a certificate and its private key are both required, but only one is set",
 			"export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
-	cfg.KeyPassphraseFile = e.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE")
+	cfg.KeyPassphraseFile = e.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE")
 	if err := cfg.LoadFiles(ca, cert, key); errors.Is(err, textfile.ErrLocked) {
 		return cfg, BadArgument(err.Error(), "export CONCLAVE_KEY_PASSPHRASE_FILE=FILE")
+	} else if err != nil && e.selected.name != "" {
+		return cfg, BadArgument("context "+e.selected.name+": "+err.Error(), "conclave context list -o wide")
 	} else if err != nil {
 		return cfg, BadArgument(err.Error(), "")
 	}
@@ -155,6 +171,7 @@ func (e *Env) Client() (*client.Client, error) {
 	if cfg.APIToken != "" {
 		cfg.Certificate.Certificate = nil // its end does not matter
 	}
+	e.announce(cfg)
 	e.warnOfEnd(cfg.Certificate, cfg.CACert)
 	return c, nil
 }
@@ -207,6 +224,11 @@ type Invited interface {
 // Who follows the cluster's rosters needs no authority: whatever he gives or signs rests on signatures of its nodes and custodians. So no lost or replaced authority keeps
 // custodians from unsealing.
 func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, follows func(clusterID string) bool) (grpc.ClientConnInterface, error) {
+	if known, ok := key.(Invited); ok {
+		if _, authority := known.Cluster(); authority != nil {
+			e.IgnoreCurrentContext()
+		}
+	}
 	cfg, err := e.ConfigOf("", "")
 	if known, ok := key.(Invited); ok && e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT") == "" {
 		if addresses, authority := known.Cluster(); authority != nil {
@@ -244,6 +266,7 @@ func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, fol
 	if err != nil {
 		return nil, BadArgument(err.Error(), "")
 	}
+	e.announce(cfg)
 	return c, nil
 }
 
@@ -326,7 +349,11 @@ func (e *Env) Credentials() (addresses []string, ca, cert, key string) {
 }
 
 func (e *Env) Addresses() []string {
-	return strings.FieldsFunc(e.Setting(e.Flags.addr, "CONCLAVE_ADDR"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	return splitAddresses(e.Setting(e.Flags.addr, "CONCLAVE_ADDR"))
+}
+
+func splitAddresses(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 }
 
 var ErrNotConfirmed = errors.New("the answer was not yes; nothing was done")

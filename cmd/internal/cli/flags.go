@@ -23,6 +23,9 @@ func SplitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
 	seen := map[string]bool{}
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
+		if !ok && flag == "context" {
+			return nil, BadArgument(fmt.Sprintf("--context %q is not name=value, nor the name of a saved context", arg), "")
+		}
 		if !ok || name == "" {
 			return nil, BadArgument(fmt.Sprintf("--%s %q is not name=value", flag, arg), "")
 		}

@@ -355,6 +355,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.Unauthenticated && (e.Session || cmd.Name() == "login") {
 		return "conclave login"
 	}
+	if kind.Of(err) == kind.Unauthenticated && e.selected.name != "" {
+		return "check the credentials of context " + e.selected.name + " with: conclave context list -o wide; if it has none: conclave login"
+	}
 	if kind.Of(err) == kind.Unauthenticated && e.HasToken() {
 		return "you called with an API token (CONCLAVE_TOKEN_FILE, CONCLAVE_TOKEN); an administrator can check its restrictions with: " +
 			"conclave token list -o wide"

@@ -72,8 +72,8 @@ func newRoot(d Deps) (*cobra.Command, *Env) {
 		Long: `Conclave manages cryptographic keys from creation to destruction, and can use
 them on every node of a cluster.
 
-Set the cluster's address and your credentials with these environment
-variables, or with the flags of the same name:
+Save the cluster's address and your credentials with conclave context add.
+These environment variables, and the flags of the same name, take precedence:
 
   CONCLAVE_ADDR    addresses of nodes: host:port, comma separated
   CONCLAVE_CACERT  file: PEM certificate of the cluster's CA
@@ -111,6 +111,7 @@ Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
 	root.SetOut(d.Stdout)
 	root.SetErr(env.Stderr())
 	env.globalFlags(root.PersistentFlags())
+	_ = root.RegisterFlagCompletionFunc("context", env.CompleteContexts) // the flag is there
 	if d.Commands != nil {
 		root.AddCommand(d.Commands(env)...)
 	}
@@ -147,7 +148,12 @@ func (e *Env) frame(c *cobra.Command) {
 		for i := range args {
 			args[i] = withoutFileMarks(args[i])
 		}
-		e.started, e.args, e.Protected = true, args, e.credentialFiles(cmd)
+		e.started, e.args = true, args
+		if err := e.selectContext(cmd); err != nil {
+			return err
+		}
+		e.Protected = e.credentialFiles(cmd)
+		e.unannounced.Store(Destructive(cmd))
 		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}

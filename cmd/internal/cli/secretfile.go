@@ -35,7 +35,7 @@ func (e *Env) credentialFiles(cmd *cobra.Command) []string {
 	files := []string{
 		e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT"), e.Setting(e.Flags.Cert, "CONCLAVE_CERT"),
 		e.Setting(e.Flags.Key, "CONCLAVE_KEY"), e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE"),
-		e.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE"),
+		e.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE"), contextsFile(e.Getenv),
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") || f.Name == "jwt-file" {

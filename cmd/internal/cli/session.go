@@ -23,12 +23,8 @@ func StateFile(e *Env, ca []byte, what string) string {
 	if home := e.Getenv("HOME"); dir == "" && home != "" {
 		dir = filepath.Join(home, ".local", "state")
 	}
-	trusted, err := pki.ParseTrusted(ca)
-	if err != nil || dir == "" {
-		return ""
-	}
-	cluster, err := trusted.Cluster()
-	if err != nil {
+	cluster := ClusterOf(ca)
+	if cluster == "" || dir == "" {
 		return ""
 	}
 	return filepath.Join(dir, "conclave", what+"-"+url.PathEscape(cluster))

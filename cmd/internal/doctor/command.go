@@ -34,9 +34,12 @@ func Command(env *cli.Env) *cobra.Command {
 			if file == "" {
 				file = env.Getenv("CONCLAVE_CONFIG")
 			}
+			if file != "" {
+				env.IgnoreCurrentContext()
+			}
 			c := &checkup{host: thisHost()}
 			c.caller.Addresses, c.caller.CA, c.caller.Cert, c.caller.Key = env.Credentials()
-			c.caller.Passphrase = env.Getenv("CONCLAVE_KEY_PASSPHRASE_FILE")
+			c.caller.Passphrase = env.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE")
 			if env.HasToken() {
 				c.caller.Token = env.LoadToken
 			}

@@ -132,7 +132,7 @@ func TestProbeSaysWhatToDoNext(t *testing.T) {
 	}
 	probe := func() error {
 		root := cli.Root(cli.Deps{
-			Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Getenv: os.Getenv,
+			Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Getenv: func(string) string { return "" },
 			Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{server.HSMCommand(env)} },
 		})
 		root.SetArgs([]string{"hsm", "probe", "--config", file})

@@ -85,7 +85,7 @@ func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) erro
 		return cli.NotWritten(file, err)
 	}
 	if _, _, cert, _ := e.Credentials(); f.out == "" && (cert != "" || e.HasToken()) {
-		e.Say("warning: your environment names a certificate or a token, and commands use that instead of the session")
+		e.Say("warning: your context or environment names a certificate or a token, and commands use that instead of the session")
 	}
 	for _, warning := range reply.GetWarnings() {
 		e.Say("warning: %s", warning)
@@ -158,8 +158,11 @@ func logoutCommand(e *cli.Env) *cobra.Command {
 				return err
 			}
 			if file == "" && e.HasToken() {
-				return cli.BadArgument("your environment names a token, which may not be a login session",
+				return cli.BadArgument("your context or environment names a token, which may not be a login session",
 					"conclave logout --file FILE, or conclave token revoke ID")
+			}
+			if err := e.MaySendToken(file); file != "" && err != nil {
+				return err
 			}
 			file = cmp.Or(file, cli.SessionFile(e, cfg.CACert))
 			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {

@@ -97,6 +97,9 @@ Files from release f15aee9 are not encrypted, and need only --data-dir.`,
 				return err
 			}
 			var c *client.Client
+			if dir != "" {
+				e.IgnoreCurrentContext()
+			}
 			if dir == "" || len(e.Addresses()) > 0 {
 				if c, err = e.Client(); err != nil {
 					return err

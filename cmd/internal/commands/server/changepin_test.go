@@ -58,7 +58,7 @@ func TestChangePINOfARunningNode(t *testing.T) {
 
 	changePIN := func(args ...string) error {
 		root := cli.Root(cli.Deps{
-			Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Getenv: os.Getenv,
+			Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Getenv: func(string) string { return "" },
 			Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{HSMCommand(env)} },
 		})
 		root.SetArgs(append([]string{"hsm", "change-pin", "--config", file}, args...))

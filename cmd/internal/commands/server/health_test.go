@@ -57,7 +57,7 @@ func runHealth(t *testing.T, args ...string) (printed string, err error) {
 	t.Helper()
 	var out strings.Builder
 	root := cli.Root(cli.Deps{
-		Stdin: strings.NewReader(""), Stdout: &out, Stderr: io.Discard, Getenv: os.Getenv,
+		Stdin: strings.NewReader(""), Stdout: &out, Stderr: io.Discard, Getenv: func(string) string { return "" },
 		Commands: func(env *cli.Env) []*cobra.Command { return []*cobra.Command{HealthCommand(env)} },
 	})
 	root.SetArgs(append([]string{"health", "-o", "json"}, args...))
