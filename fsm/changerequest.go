@@ -160,7 +160,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 		}
 		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that
 	}
-	asked := x.withTerms()
+	asked := asGiven(x.withTerms())
 	if c, ok := asked.(interface{ requested() Command }); ok {
 		asked = c.requested()
 	}

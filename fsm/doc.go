@@ -16,7 +16,7 @@
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta
 //	the lifecycle log      event, tree, floor, anchor
-//	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, import, export, revocation
+//	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, revocation
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectclients
 //	AWS's APIs and Tang    awscredential, tang

@@ -95,7 +95,7 @@ func (x *execution) keepRestriction() (err error) {
 	if !x.deed.Has(Restricts) && !x.deed.Has(Replaces) {
 		return nil
 	}
-	if x.command, err = EncodeCommand(x.entry.Command); err != nil {
+	if x.command, err = EncodeCommand(asGiven(x.entry.Command)); err != nil {
 		return err
 	}
 	if len(x.command) > maxRestriction {

@@ -87,7 +87,7 @@ func TestEveryFieldOfAnUpdateIsJudged(t *testing.T) {
 		"RemoveLabels": {RemoveLabels: []string{UsersLabel}}, "DeactivateAt": {DeactivateAt: &soon}, "ActivateAt": {Version: 2, ActivateAt: &soon},
 		"NeverExportable": {NeverExportable: true}, "RotateEvery": {RotateEvery: &often},
 	}
-	others := []string{"Name", "Revision", "Description", "Purpose", "Owner", "AddLinks", "RemoveLinks", "Version", "Primary"}
+	others := []string{"Name", "Revision", "Description", "Purpose", "Owner", "AddLinks", "RemoveLinks", "Version", "Primary", "LogValues"}
 	k := &Key{
 		Name: "k", Primary: 1, Labels: []Label{{Name: UsersLabel, Value: "ann,bob"}}, RotateEvery: time.Hour,
 		Versions: []KeyVersion{{Version: 1, State: StateActive}, {Version: 2, State: StatePreActive, Dates: &Dates{ActivateAt: 10}}},

@@ -88,6 +88,9 @@ type UpdateKey struct {
 	RotateEvery     *time.Duration `cbor:"14,keyasint,omitempty"` // see Key; 0 ends it
 	// Primary makes another active version the one that callers get who name none; 0: it stays.
 	Primary Version `cbor:"15,keyasint,omitempty"`
+	// LogValues adds the old and new values to the event: see Edit. The proposer sets it, so that earlier entries replay with their
+	// own texts. It is not the client's choice, and so no part of the request's hash.
+	LogValues bool `cbor:"16,keyasint,omitempty" level:"2" json:"-"`
 }
 
 func (c UpdateKey) key() KeyName { return c.Name }
@@ -208,7 +211,7 @@ func (c UpdateKey) apply(x *execution) error {
 		x.gives()
 	} else if c.Version == 0 && (c.ActivateAt != nil || c.DeactivateAt != nil) { // the log names the version: a backup may have another primary one
 		c.Version = old.Primary
-		if x.command, err = EncodeCommand(c); err != nil || len(x.command) > maxRestriction {
+		if x.command, err = EncodeCommand(asGiven(c)); err != nil || len(x.command) > maxRestriction {
 			return invalid("the update is too large for the lifecycle log: split it into several")
 		}
 	}
@@ -218,6 +221,9 @@ func (c UpdateKey) apply(x *execution) error {
 	x.state.setKey(k)
 	x.result.KeyID = k.ID
 	e := Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Detail: strings.Join(told, " ")}
+	if c.LogValues {
+		e.Detail += editsDetail(editsBetween(&old, &k))
+	}
 	if k.Primary != old.Primary {
 		e.Action, e.Version = "key.set-primary", k.Primary
 		if u := x.state.Ledger().Record(k.ID); u != nil {
@@ -348,7 +354,11 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 		if err := validActor(*c.Owner); err != nil {
 			return k, nil, err
 		}
-		told = append(told, "owner="+string(*c.Owner))
+		owner := string(*c.Owner)
+		if c.LogValues && strings.ContainsAny(owner, ` "'\`) { // it must not read as an edit
+			owner = Quoted(owner)
+		}
+		told = append(told, "owner="+owner)
 		k.Owner, k.FirstOwner = *c.Owner, cmp.Or(k.FirstOwner, k.Owner)
 	}
 	meta := changedMetadata(k.Meta(), c)

@@ -48,7 +48,7 @@ func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	if err != nil { // of all that can be asked, only such times have no text
 		return fsm.Result{}, fmt.Errorf("%w: a time in the request is not between the years 0 and 9999", ErrInvalid)
 	}
-	e := fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: id, RequestHash: hash}
+	e := fsm.Entry{Command: p.State().WithLogValues(cmd), Actor: c.ID, Credential: c.Credential, RequestID: id, RequestHash: hash}
 	if err := p.Room.admit(e); err != nil {
 		return fsm.Result{}, err
 	}

@@ -1,0 +1,133 @@
+package fsm
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Edit is one value of a key that an update has changed. See UpdateKey.LogValues.
+type Edit struct {
+	Field    string  // owner, description, purpose, "label NAME" or "link KIND"
+	Was, Now *string // nil: there was none, or is none
+}
+
+// An event must stay below maxEvent together with its command and a full label "users".
+const (
+	maxEditsBytes = 4 << 10
+	maxEditRunes  = MaxDescription // of one value; only a label can be longer
+)
+
+// WithLogValues sets LogValues on an update if the feature level allows it, and returns any other command as it is. It is for the proposer.
+func (s *State) WithLogValues(c Command) Command {
+	if update, is := c.(UpdateKey); is {
+		update.LogValues = s.Admits(UpdateKey{LogValues: true}).Code == CodeOK
+		return update
+	}
+	return c
+}
+
+// asGiven returns a command without LogValues, for a request or an event. Approvers whose program is older can then still read it.
+func asGiven(c Command) Command {
+	if update, is := c.(UpdateKey); is {
+		update.LogValues = false
+		return update
+	}
+	return c
+}
+
+func editsBetween(old, k *Key) (all []Edit) {
+	text := func(field, was, now string) {
+		if was != now {
+			all = append(all, Edit{field, nonEmpty(was), nonEmpty(now)})
+		}
+	}
+	before, after := old.Meta(), k.Meta()
+	text("owner", string(WhoOf(old.Owner)), string(WhoOf(k.Owner)))
+	text("description", before.Description, after.Description)
+	text("purpose", before.Purpose, after.Purpose)
+	for _, l := range k.Labels {
+		if !slices.Contains(old.Labels, l) {
+			all = append(all, Edit{"label " + l.Name, labelValue(old, l.Name), &l.Value})
+		}
+	}
+	for _, l := range old.Labels {
+		if labelValue(k, l.Name) == nil {
+			all = append(all, Edit{Field: "label " + l.Name, Was: &l.Value})
+		}
+	}
+	for _, l := range after.Links {
+		if !slices.Contains(before.Links, l) {
+			all = append(all, Edit{Field: "link " + string(l.Kind), Now: &l.Target})
+		}
+	}
+	for _, l := range before.Links {
+		if !slices.Contains(after.Links, l) {
+			all = append(all, Edit{Field: "link " + string(l.Kind), Was: &l.Target})
+		}
+	}
+	return all
+}
+
+func nonEmpty(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+func labelValue(k *Key, name string) *string {
+	if i := slices.IndexFunc(k.Labels, func(l Label) bool { return l.Name == name }); i >= 0 {
+		return &k.Labels[i].Value
+	}
+	return nil
+}
+
+// strconv.Quote depends on the Unicode tables of the Go release, and all nodes must write the same bytes.
+var editEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// editsDetail writes edits as: changed="label team" was="web" now="pay". Those that do not fit are counted in unlisted=N.
+func editsDetail(all []Edit) (detail string) {
+	part := func(name string, value *string) string {
+		if value == nil {
+			return ""
+		}
+		short := fmt.Sprintf("%.*s", maxEditRunes, *value)
+		if short != *value {
+			short += "…"
+		}
+		return " " + name + `="` + editEscaper.Replace(short) + `"`
+	}
+	for i, e := range all {
+		one := part("changed", &e.Field) + part("was", e.Was) + part("now", e.Now)
+		if len(detail)+len(one) > maxEditsBytes {
+			return detail + " unlisted=" + strconv.Itoa(len(all)-i)
+		}
+		detail += one
+	}
+	return detail
+}
+
+// detailWord matches up to a space that is not in quotes, be they those of an edit or those of Quoted.
+var detailWord = regexp.MustCompile(`(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^ ])+`)
+
+// ReadEdits splits the detail of a key's update into its edits and its other words, such as "labels" or "rotate_every=48h0m0s".
+func ReadEdits(detail string) (edits []Edit, others []string) {
+	for _, word := range detailWord.FindAllString(detail, -1) {
+		name, quoted, _ := strings.Cut(word, "=")
+		value, err := strconv.Unquote(quoted)
+		switch last := len(edits) - 1; {
+		case err == nil && name == "changed":
+			edits = append(edits, Edit{Field: value})
+		case err == nil && name == "was" && last >= 0:
+			edits[last].Was = &value
+		case err == nil && name == "now" && last >= 0:
+			edits[last].Now = &value
+		default:
+			others = append(others, word)
+		}
+	}
+	return edits, others
+}
