@@ -15,7 +15,7 @@
 //	Issuers   vault/issuer    certificates and tokens for others
 //	Factors   factors.go: TOTP devices; security keys are checked by vault/webauthn
 //	AWS       awscredentials.go: the secrets by which SigV4 signatures are checked
-//	Keys      keys.go, import.go, export.go
+//	Keys      keys.go, keyorder.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go, tang.go: the use of keys
 //	Classes   classes.go
 //	Uses      uses.go: what the usage logs of all nodes have; replay.go: what a change would have refused

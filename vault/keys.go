@@ -309,6 +309,7 @@ type KeyFilter struct {
 	Labels     []string
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
+	OrderBy    string        // one of keyOrders, after a "-" in reverse; empty: by name, without counting
 }
 
 // maxScan is how many keys one call looks at for a filter. The page token names the last one, so the scan goes on to a key that the caller may see.
@@ -379,6 +380,17 @@ type KeyPage struct {
 	Keys  []fsm.Key
 	Next  string
 	Index uint64
+	Total *uint64 // of the matches on all pages; nil without KeyFilter.OrderBy
+
+	tokens []string // of a sorted page, one for each key
+}
+
+// After returns the page token for what follows the page's key number i.
+func (p KeyPage) After(i int) string {
+	if p.tokens != nil {
+		return p.tokens[i]
+	}
+	return After(p.Keys[i])
 }
 
 const afterKey = "after:"
@@ -388,7 +400,7 @@ const afterKey = "after:"
 func After(k fsm.Key) string { return afterKey + string(k.Name) }
 
 // List lists by name what the caller may read and the filter chooses: of everything for an administrator, of the keys it may use for a user.
-// A call ends after maxScan keys; a page that this cuts is short, perhaps empty, and Next goes on from there.
+// Without an order, a call ends after maxScan keys; a page that this cuts is short, perhaps empty, and Next goes on from there.
 func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token string, size int) (KeyPage, error) {
 	size, err := control.PageSize(size)
 	if err != nil {
@@ -406,6 +418,9 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 			return KeyPage{}, fmt.Errorf("%w: there is no class %q", control.ErrInvalid, class)
 		}
 	}
+	if f.OrderBy != "" {
+		return f.sorted(ctx, s, fsm.TimeOf(ks.plane.Now()), c, token, size)
+	}
 	name, is := strings.CutPrefix(token, afterKey)
 	if token != "" && (!is || fsm.ValidKeyName(name) != nil) {
 		return KeyPage{}, fmt.Errorf("%w: the page token %.40q; list again from the beginning", control.ErrInvalid, token)
@@ -421,8 +436,7 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 		first = named
 	}
 	page, looked := KeyPage{Index: s.Applied()}, 0
-	destroyed := slices.Contains(f.States, fsm.StateDestroyed.String()) || slices.Contains(f.States, fsm.StateDestroyedCompromised.String())
-	for k := range s.KeyRecords(f.Prefix, after, destroyed, first) {
+	for k := range s.KeyRecords(f.Prefix, after, f.wantsDestroyed(), first) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return KeyPage{}, ctx.Err()
 		}
@@ -444,8 +458,15 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 	return page, nil
 }
 
+func (f KeyFilter) wantsDestroyed() bool {
+	return slices.Contains(f.States, fsm.StateDestroyed.String()) || slices.Contains(f.States, fsm.StateDestroyedCompromised.String())
+}
+
 // named chooses the names that have all parts.
 func (f KeyFilter) named() func(fsm.KeyName) bool {
+	if len(f.Contains) == 0 {
+		return func(fsm.KeyName) bool { return true }
+	}
 	parts := make([]string, len(f.Contains))
 	for i, part := range f.Contains {
 		parts[i] = strings.ToLower(part)
@@ -462,9 +483,11 @@ func (f KeyFilter) named() func(fsm.KeyName) bool {
 }
 
 func (f KeyFilter) due(s *fsm.State, now fsm.Time, k *fsm.Key) bool {
-	if f.DueWithin == 0 {
-		return true
-	}
+	return f.DueWithin == 0 || nextDate(s, k) <= now.Add(f.DueWithin)
+}
+
+// nextDate returns the first of a key's coming dates, or unplanned.
+func nextDate(s *fsm.State, k *fsm.Key) fsm.Time {
 	at := func(t fsm.Time) time.Time {
 		if t.IsZero() {
 			return time.Time{}
@@ -481,6 +504,8 @@ func (f KeyFilter) due(s *fsm.State, now fsm.Time, k *fsm.Key) bool {
 			versions[i].Activation, versions[i].ProcessingEnded = at(v.Dates.ActivateAt), !v.Dates.ProcessingEndedAt.IsZero()
 		}
 	}
-	coming := keydates.Coming(at(calendar.NextRotation), versions)
-	return len(coming) > 0 && !coming[0].At.After(now.Add(f.DueWithin).Time())
+	if coming := keydates.Coming(at(calendar.NextRotation), versions); len(coming) > 0 {
+		return fsm.TimeOf(coming[0].At)
+	}
+	return unplanned
 }

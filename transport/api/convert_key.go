@@ -54,7 +54,10 @@ func updateFromPB(r *vaultpb.UpdateKeyRequest) fsm.UpdateKey {
 }
 
 func filterFromPB(r *vaultpb.ListKeysRequest) vault.KeyFilter {
-	return vault.KeyFilter{Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(), Contains: r.GetContains(), DueWithin: duration(r.GetDueWithin())}
+	return vault.KeyFilter{
+		Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
+		Contains: r.GetContains(), DueWithin: duration(r.GetDueWithin()), OrderBy: r.GetOrderBy(),
+	}
 }
 
 func newKeyFromPB(r *vaultpb.CreateKeyRequest) vault.NewKey {

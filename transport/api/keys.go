@@ -70,12 +70,12 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 func (s keysServer) ListKeys(ctx context.Context, r *vaultpb.ListKeysRequest) (*vaultpb.ListKeysReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListKeysReply, error) {
 		p, err := s.vault.Keys.List(ctx, c, filterFromPB(r), r.GetPageToken(), int(r.GetPageSize()))
-		reply := &vaultpb.ListKeysReply{NextPageToken: p.Next, Index: p.Index}
+		reply := &vaultpb.ListKeysReply{NextPageToken: p.Next, Index: p.Index, Total: p.Total}
 		size := 0
 		for i, k := range p.Keys {
 			pb := s.keyWithUses(k)
 			if size += proto.Size(pb); size > pipeline.MaxReply/2 && i > 0 { // keys with many labels and versions: the rest is on the next page
-				reply.NextPageToken = vault.After(p.Keys[i-1])
+				reply.NextPageToken = p.After(i - 1)
 				break
 			}
 			reply.Items = append(reply.Items, pb)

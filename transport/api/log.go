@@ -80,7 +80,9 @@ func EventQueryFromPB(r *vaultpb.ListEventsRequest) record.EventQuery { return e
 func EventToPB(e fsm.Event) *vaultpb.Event { return eventToPB(e) }
 
 func eventQueryFromPB(r *vaultpb.ListEventsRequest) record.EventQuery {
-	q := record.EventQuery{Subject: r.GetSubject(), Actor: r.GetActor(), Actions: r.GetActions()}
+	q := record.EventQuery{
+		Subject: r.GetSubject(), Actor: r.GetActor(), Actions: r.GetActions(), Except: r.GetExceptActions(), NewestFirst: r.GetNewestFirst(),
+	}
 	if r.GetSince() != nil {
 		q.Since = r.GetSince().AsTime()
 	}

@@ -889,7 +889,11 @@ type ListKeysRequest struct {
 	Labels     []string `protobuf:"bytes,15,rep,name=labels,proto3" json:"labels,omitempty"`         // name, or name=value; all of these
 	Contains   []string `protobuf:"bytes,16,rep,name=contains,proto3" json:"contains,omitempty"`     // case-insensitive substrings of the name; all must match; at most 8
 	// Only keys whose rotation is overdue or due within this time, or whose active primary version expires within it.
-	DueWithin     *durationpb.Duration `protobuf:"bytes,17,opt,name=due_within,json=dueWithin,proto3" json:"due_within,omitempty"`
+	DueWithin *durationpb.Duration `protobuf:"bytes,17,opt,name=due_within,json=dueWithin,proto3" json:"due_within,omitempty"`
+	// Sorts all matching keys by name, state, algorithm, class, owner, created, changed, last-used, due or destruction, and equal ones by
+	// name. A leading "-" reverses the order. Each page then costs a scan of all keys with the prefix, and a key whose value changes between
+	// two pages may be skipped or repeated. Empty: by name, without that scan.
+	OrderBy       string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -987,11 +991,20 @@ func (x *ListKeysRequest) GetDueWithin() *durationpb.Duration {
 	return nil
 }
 
+func (x *ListKeysRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
 type ListKeysReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*Key                 `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// With order_by: the number of matching keys on all pages. Absent if the node runs an earlier release, which ignores order_by.
+	Total         *uint64 `protobuf:"varint,4,opt,name=total,proto3,oneof" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1043,6 +1056,13 @@ func (x *ListKeysReply) GetNextPageToken() string {
 func (x *ListKeysReply) GetIndex() uint64 {
 	if x != nil {
 		return x.Index
+	}
+	return 0
+}
+
+func (x *ListKeysReply) GetTotal() uint64 {
+	if x != nil && x.Total != nil {
+		return *x.Total
 	}
 	return 0
 }
@@ -16145,11 +16165,13 @@ type ListEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"` // exact subject; empty: all
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`     // only events at or after this time, by the log's clock
-	Until         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`     // only events before this time
-	Actor         string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`     // only events by this identity, or by identities that end with this name: administrator/ada, ada
-	Actions       []string               `protobuf:"bytes,7,rep,name=actions,proto3" json:"actions,omitempty"` // only these actions; a prefix such as "key." matches all actions that begin with it
+	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`                                  // exact subject; empty: all
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`                                      // only events at or after this time, by the log's clock
+	Until         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`                                      // only events before this time
+	Actor         string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`                                      // only events by this identity, or by identities that end with this name: administrator/ada, ada
+	Actions       []string               `protobuf:"bytes,7,rep,name=actions,proto3" json:"actions,omitempty"`                                  // only these actions; a prefix such as "key." matches all actions that begin with it
+	NewestFirst   bool                   `protobuf:"varint,8,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`      // lists backwards; a node of an earlier release ignores this field and the next
+	ExceptActions []string               `protobuf:"bytes,9,rep,name=except_actions,json=exceptActions,proto3" json:"except_actions,omitempty"` // leaves out these actions, written as in actions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16229,6 +16251,20 @@ func (x *ListEventsRequest) GetActor() string {
 func (x *ListEventsRequest) GetActions() []string {
 	if x != nil {
 		return x.Actions
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *ListEventsRequest) GetExceptActions() []string {
+	if x != nil {
+		return x.ExceptActions
 	}
 	return nil
 }
@@ -25702,7 +25738,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\"9\n" +
 	"\rGetKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xa5\x02\n" +
+	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xc0\x02\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -25716,11 +25752,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06labels\x18\x0f \x03(\tR\x06labels\x12\x1a\n" +
 	"\bcontains\x18\x10 \x03(\tR\bcontains\x128\n" +
 	"\n" +
-	"due_within\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\tdueWithin\"{\n" +
+	"due_within\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\tdueWithin\x12\x19\n" +
+	"\border_by\x18\x12 \x01(\tR\aorderBy\"\xa0\x01\n" +
 	"\rListKeysReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.conclave.vault.v1.KeyR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"c\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x19\n" +
+	"\x05total\x18\x04 \x01(\x04H\x00R\x05total\x88\x01\x01B\b\n" +
+	"\x06_total\"c\n" +
 	"\x11KeyHistoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -27128,7 +27167,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bLogFloor\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x1a\n" +
 	"\barchives\x18\x02 \x03(\tR\barchives\x12\x1a\n" +
-	"\bfrontier\x18\x03 \x03(\fR\bfrontier\"\xfd\x01\n" +
+	"\bfrontier\x18\x03 \x03(\fR\bfrontier\"\xc7\x02\n" +
 	"\x11ListEventsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -27137,7 +27176,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
 	"\x05actor\x18\x06 \x01(\tR\x05actor\x12\x18\n" +
-	"\aactions\x18\a \x03(\tR\aactions\"\xb2\x01\n" +
+	"\aactions\x18\a \x03(\tR\aactions\x12!\n" +
+	"\fnewest_first\x18\b \x01(\bR\vnewestFirst\x12%\n" +
+	"\x0eexcept_actions\x18\t \x03(\tR\rexceptActions\"\xb2\x01\n" +
 	"\tEventList\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.conclave.vault.v1.EventR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -29183,6 +29224,7 @@ func file_transport_vaultpb_vault_proto_init() {
 	if File_transport_vaultpb_vault_proto != nil {
 		return
 	}
+	file_transport_vaultpb_vault_proto_msgTypes[9].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[29].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[67].OneofWrappers = []any{
 		(*Item_Sign)(nil),

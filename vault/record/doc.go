@@ -4,6 +4,7 @@
 // It is not what writes the log: vault/replica does, as entries are applied. Nor is it where single uses of keys are recorded: that is vault/usage.
 //
 //	records.go   events and stored leaves, of this node and of others
+//	backwards.go events, the newest first
 //	prove.go     checkpoints and proofs
 //	watch.go     events as they come
 //	tend.go      what is missing or damaged on this disk is fetched from other nodes

@@ -95,6 +95,7 @@ func TestTheLogIsSearched(t *testing.T) {
 		"until":                   {Until: created},
 		"a subject":               {Subject: "key/b", Actions: []string{"key.activate"}},
 		"a subject, before it":    {Subject: "key/b", Until: created},
+		"all but some":            {Except: []string{"key.create", "node."}},
 		"together":                {Actor: "n1", Actions: []string{"node."}, Since: whole[2].Time.Time(), Until: created},
 	} {
 		var want []fsm.Event
@@ -103,11 +104,13 @@ func TestTheLogIsSearched(t *testing.T) {
 			kind, _, _ := strings.Cut(string(e.Action), ".")
 			if (q.Subject == "" || q.Subject == e.Subject) && !at.Before(q.Since) && (q.Until.IsZero() || at.Before(q.Until)) &&
 				(q.Actor == "" || slices.Contains([]string{actor, path.Base(actor), path.Base(path.Dir(actor)) + "/" + path.Base(actor)}, q.Actor)) &&
+				!slices.Contains(q.Except, string(e.Action)) && !slices.Contains(q.Except, kind+".") &&
 				(q.Actions == nil || slices.Contains(q.Actions, string(e.Action)) || slices.Contains(q.Actions, kind+".")) {
 				want = append(want, e)
 			}
 		}
-		for _, size := range []int{1, 2, 1000} {
+		for i, size := range []int{1, 1, 2, 2, 1000, 1000} {
+			q.NewestFirst = i%2 == 1
 			var got []fsm.Event
 			for token := ""; ; {
 				page, err := k.Events(t.Context(), c.Admin, q, token, size)
@@ -119,8 +122,11 @@ func TestTheLogIsSearched(t *testing.T) {
 				}
 				token = page.Next
 			}
+			if q.NewestFirst {
+				slices.Reverse(got)
+			}
 			if diff := cmp.Diff(want, got); diff != "" {
-				t.Errorf("%s, pages of %d: %s", name, size, diff)
+				t.Errorf("%s, pages of %d, newest first %t: %s", name, size, q.NewestFirst, diff)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -174,12 +175,16 @@ type EventQuery struct {
 	Actions []string  // only these; one that ends in "." stands for all that begin so
 	Since   time.Time // only from then on, by the log's time
 	Until   time.Time // only before then
+	Except  []string  // not these actions, written as in Actions
+
+	NewestFirst bool
 }
 
 func (q EventQuery) wants(e fsm.Event) bool {
 	actor := string(e.Actor)
 	by := q.Actor == "" || actor == q.Actor || strings.HasSuffix(actor, "/"+q.Actor) || fsm.WhoOf(e.Actor).Alike(fsm.ShortName(q.Actor))
-	return (q.Subject == "" || e.Subject == q.Subject) && by && among(q.Actions, e.Action)
+	excepted := len(q.Except) > 0 && among(q.Except, e.Action)
+	return (q.Subject == "" || e.Subject == q.Subject) && by && among(q.Actions, e.Action) && !excepted
 }
 
 // Chooses is for whoever reads a log from its first event on: whether an event is wanted, and whether a later one can be.
@@ -210,18 +215,25 @@ func (q EventQuery) ends(e fsm.Event) bool {
 	return !q.Until.IsZero() && !e.Time.Time().Before(q.Until)
 }
 
-// Events lists the lifecycle log, or what a query chooses of it, from this node's journal, oldest first. A page may have few events, and none, although others follow.
+// Events lists the lifecycle log, or what a query chooses of it, from this node's journal, oldest first unless the query says
+// otherwise. A page may have few events, and none, although others follow.
 func (k *Keeper) Events(ctx context.Context, c policy.Principal, q EventQuery, token string, size int) (EventPage, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ReadLog, fsm.Resource{})
 	if err != nil {
 		return EventPage{}, err
 	}
-	if err := checkFilter(q.Subject, q.Actions); err != nil {
+	if err := cmp.Or(checkFilter(q.Subject, q.Actions), checkFilter("", q.Except)); err != nil {
 		return EventPage{}, err
 	}
 	leaf, size, err := pageStart(token, size)
 	if err != nil {
 		return EventPage{}, err
+	}
+	if q.NewestFirst {
+		if end := s.Tree().Size; token == "" || leaf > end {
+			leaf = end
+		}
+		return k.backwards(ctx, s, q, leaf, size)
 	}
 	if token == "" && !q.Since.IsZero() {
 		if leaf, err = k.firstLeaf(s, func(e fsm.Event) bool { return !e.Time.Time().Before(q.Since) }); err != nil {

@@ -1,0 +1,157 @@
+package vault
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// sortValue is what a key is sorted by: a time or a text.
+type sortValue struct {
+	at   fsm.Time
+	text string
+}
+
+// unplanned sorts after every date.
+const unplanned = fsm.Time(math.MaxInt64)
+
+// keyOrders has the values of KeyFilter.OrderBy.
+var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
+	"name":      func(*fsm.State, *fsm.Key) sortValue { return sortValue{} }, // the name breaks every tie
+	"state":     func(_ *fsm.State, k *fsm.Key) sortValue { return sortValue{text: k.PrimaryVersion().State.String()} },
+	"algorithm": func(_ *fsm.State, k *fsm.Key) sortValue { return sortValue{text: k.Algorithm} },
+	"class":     func(_ *fsm.State, k *fsm.Key) sortValue { return sortValue{text: k.Class} },
+	"owner": func(_ *fsm.State, k *fsm.Key) sortValue {
+		return sortValue{text: cmp.Or(string(fsm.WhoOf(k.Owner)), string(k.Owner))}
+	},
+	"created": func(_ *fsm.State, k *fsm.Key) sortValue { return sortValue{at: k.CreatedAt} },
+	"changed": func(_ *fsm.State, k *fsm.Key) (latest sortValue) {
+		for i := range k.Versions {
+			latest.at = max(latest.at, k.Versions[i].ChangedAt)
+		}
+		return latest
+	},
+	"last-used": func(s *fsm.State, k *fsm.Key) (latest sortValue) {
+		if uses := s.Ledger().Record(k.ID); uses != nil {
+			for _, v := range uses.Versions {
+				latest.at = max(latest.at, v.LastUsed)
+			}
+		}
+		return latest
+	},
+	"due": func(s *fsm.State, k *fsm.Key) sortValue { return sortValue{at: nextDate(s, k)} },
+	"destruction": func(_ *fsm.State, k *fsm.Key) sortValue {
+		first := unplanned
+		for i := range k.Versions {
+			if v := &k.Versions[i]; v.State == fsm.StateDestroyScheduled || v.State == fsm.StateDestroying {
+				first = min(first, v.DestroyAt)
+			}
+		}
+		return sortValue{at: first}
+	},
+}
+
+// position is a place in a sorted list. As a page token it carries its own values, so the next page does not depend on that key
+// any more, and an invented token reveals nothing about a key that the caller may not read.
+type position struct {
+	sortValue
+	name fsm.KeyName
+	key  *fsm.Key // nil if read from a token
+}
+
+func (p position) compare(o position) int {
+	if p.sortValue != o.sortValue {
+		return cmp.Or(cmp.Compare(p.at, o.at), strings.Compare(p.text, o.text))
+	}
+	return cmp.Compare(p.name, o.name)
+}
+
+// token puts the text last, because only that can contain a colon.
+func (p position) token(order string) string {
+	return fmt.Sprintf("%s:%d:%s:%s", order, int64(p.at), p.name, p.text)
+}
+
+func readPosition(order, token string) (position, error) {
+	if parts := strings.SplitN(token, ":", 4); len(parts) == 4 && parts[0] == order {
+		if at, err := strconv.ParseInt(parts[1], 10, 64); err == nil {
+			return position{sortValue: sortValue{fsm.Time(at), parts[3]}, name: fsm.KeyName(parts[2])}, nil
+		}
+	}
+	return position{}, fmt.Errorf("%w: the page token %.40q is not of this order; list again from the beginning", control.ErrInvalid, token)
+}
+
+// sorted returns one page in the filter's order. It visits every key once, and holds at most two pages.
+func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, token string, size int) (KeyPage, error) {
+	field, reversed := strings.CutPrefix(f.OrderBy, "-")
+	value, compare := keyOrders[field], position.compare
+	if value == nil {
+		known := strings.Join(slices.Sorted(maps.Keys(keyOrders)), ", ")
+		return KeyPage{}, fmt.Errorf("%w: keys cannot be sorted by %.40q; use one of %s", control.ErrInvalid, field, known)
+	}
+	if reversed {
+		compare = func(a, b position) int { return b.compare(a) }
+	}
+	after, err := readPosition(f.OrderBy, token)
+	if err != nil && token != "" {
+		return KeyPage{}, err
+	}
+	var (
+		best  []position
+		total uint64
+		more  bool // keys were dropped, so best[size-1] is the one to beat
+	)
+	trim := func() {
+		slices.SortFunc(best, compare)
+		best, more = best[:min(len(best), size)], more || len(best) > size
+	}
+	err = f.eachMatch(ctx, s, now, c, func(k *fsm.Key) {
+		total++
+		p := position{value(s, k), k.Name, k}
+		if (token != "" && compare(p, after) <= 0) || (more && compare(p, best[size-1]) > 0) {
+			return
+		}
+		if best = append(best, p); len(best) == 2*size {
+			trim()
+		}
+	})
+	if err != nil {
+		return KeyPage{}, err
+	}
+	trim()
+	page := KeyPage{Index: s.Applied(), Total: &total}
+	for _, p := range best {
+		page.Keys, page.tokens = append(page.Keys, *p.key), append(page.tokens, p.token(f.OrderBy))
+	}
+	if more {
+		page.Next = page.After(size - 1)
+	}
+	return page, nil
+}
+
+// eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked first, except for what
+// the caller can read in the log anyway: names and states.
+func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
+	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
+	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0
+	for k := range s.KeyRecords(f.Prefix, "", f.wantsDestroyed(), func(name fsm.KeyName) bool { return !readsLog || named(name) }) {
+		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if (readsLog && !f.inState(*k)) || !perhaps(k) || policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil {
+			continue
+		}
+		if named(k.Name) && f.matches(*k) && f.due(s, now, k) {
+			visit(k)
+		}
+	}
+	return nil
+}
