@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 // keyDeeds is what can be granted on keys, each under the name that grants have for it.
@@ -44,10 +44,6 @@ func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
 
-func operations(k *vaultpb.Key) keyops.Set {
-	return keyops.Of(k.GetAlgorithm(), k.GetIssues()).OrObject(k.GetObject() != nil)
-}
-
 // managesObjects is done only to KMIP objects.
 var managesObjects = []fsm.Action{fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRestoreObject}
 
@@ -63,12 +59,12 @@ func fits(d *fsm.Deed, k *vaultpb.Key) bool {
 	case family(k) == hsm.FamilyUnknown:
 		return k.GetIssues() != "" || d.Action != fsm.OpIssue && d.Action != fsm.OpIssueCA
 	}
-	return operations(k).Granted(d.Action) != ""
+	return advice.KeyOperations(k).Granted(d.Action) != ""
 }
 
 // logged reports whether an action uses the private or secret half, so that the usage logs have it each time.
 func logged(d *fsm.Deed, k *vaultpb.Key) bool {
-	return isUse(d) && cmp.Or(operations(k).Granted(d.Action), d.Action).Deed().Has(fsm.NeedsMaster)
+	return isUse(d) && cmp.Or(advice.KeyOperations(k).Granted(d.Action), d.Action).Deed().Has(fsm.NeedsMaster)
 }
 
 // right is one way by which somebody can do something with a key, or could but for a deny.
@@ -186,7 +182,7 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 			} else if err != nil {
 				return err
 			}
-			kept = append(kept, r.about(k, rights)...)
+			kept = append(append(kept, r.tangRights(k)...), r.about(k, rights)...)
 			if r.by == "key" && len(kept) >= 10*pageSize {
 				if err := flush(); err != nil {
 					return err
@@ -326,6 +322,24 @@ func (r *review) about(k *vaultpb.Key, rights []right) (all []right) {
 		if !r.unused || secret && line.Count == 0 && line.May != "no" {
 			all = append(all, line)
 		}
+	}
+	return all
+}
+
+// tangRights has a line for each network that a Tang key answers. Tang has no login, so no grant shows who uses such a key.
+func (r *review) tangRights(k *vaultpb.Key) (all []right) {
+	op := fsm.OpTangRecover
+	if family(k) == hsm.FamilySign {
+		op = fsm.OpTangAdvertise
+	}
+	if r.who != "" || r.unused || !r.asked(op) {
+		return nil
+	}
+	for _, network := range k.GetTangNetworks() {
+		all = append(all, right{
+			Who: "anyone in " + network, Key: k.GetName(), State: k.GetState(), Kind: "use", Actions: []string{op.Verb()},
+			May: "yes", Through: "Tang", Rules: []string{}, Needs: []string{"unknown"}, Used: "unknown",
+		})
 	}
 	return all
 }

@@ -186,6 +186,8 @@ func (p *planner) plan(ctx context.Context, k *vaultpb.Key) (move, error) {
 		m.Obstacles = append(m.Obstacles, "it is the cluster's own, and this release has no successor for it")
 	case k.GetPublicOnly():
 		m.Obstacles = append(m.Obstacles, "the private half is somebody else's: ask them for a new public key")
+	case len(k.GetTangNetworks()) > 0:
+		m.Obstacles = append(m.Obstacles, "it serves Tang, which has no post-quantum algorithm")
 	case k.GetWallet() != "":
 		m.Obstacles = append(m.Obstacles, "it is a wallet, whose chain accepts no other algorithm")
 	case k.GetIssues() != "":

@@ -440,3 +440,20 @@ func TestAKeysOwnGrantCostsFewQuestions(t *testing.T) {
 		t.Errorf("one key takes %d questions, and two take %d", one, two)
 	}
 }
+
+func TestATangKeyIsUsedByItsNetworksAlone(t *testing.T) {
+	w := newWorld(t, "bob")
+	w.do("", "grant bob derive,sign tang")
+	_, err := w.Client(nil).CreateKey(t.Context(), &vaultpb.CreateKeyRequest{
+		Name: "tang/db", Algorithm: "ecdh-p256", TangNetworks: []string{"127.0.0.0/8"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out := w.do("audrey", "report access --csv"); !strings.Contains(out, "anyone in 127.0.0.0/8") || strings.Contains(out, ",bob,use,") {
+		t.Errorf("the rights are:\n%s", out)
+	}
+	if out := w.do("audrey", "report migration --csv"); !strings.Contains(out, "it serves Tang") {
+		t.Errorf("the plan is:\n%s", out)
+	}
+}
