@@ -89,7 +89,7 @@ func TestTheConsole(t *testing.T) {
 		run  func(*testing.T, *rig.Cluster)
 	}{
 		{"manual", theManual}, {"keys", keys}, {"without script", withoutScript}, {"approvals", approvals}, {"log", log}, {"provider", provider},
-		{"ceremonies", ceremonies}, {"second factors", factors}, {"nodes", nodes},
+		{"officer", officer}, {"ceremonies", ceremonies}, {"second factors", factors}, {"nodes", nodes},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, c) })
 	}
@@ -199,8 +199,11 @@ func approvals(t *testing.T, c *rig.Cluster) {
 	alice.Click("Approvals")
 	look(alice, "inbox")
 	alice.Click("key.destroy web/cookies by administrator/admin")
-	await(alice, "name: web/cookies", "reason: the shop has closed", fmt.Sprintf("%x", "the shop has closed"))
+	await(alice, "Schedule a destruction: web/cookies", "name: web/cookies", "reason: the shop has closed")
+	lacks(t, alice, "As CBOR")
 	look(alice, "request")
+	alice.Click("The signed bytes")
+	alice.Await(fmt.Sprintf("%x", "the shop has closed"))
 	alice.Click("I have read what will be executed")
 	alice.Click("Sign my approval")
 	alice.Await("approved")
@@ -216,12 +219,21 @@ func approvals(t *testing.T, c *rig.Cluster) {
 func log(t *testing.T, c *rig.Cluster) {
 	b := administrator(t, c, c.Nodes[2])
 	b.Click("Log")
-	b.Await("Your browser has checked these 50 events against the signed checkpoint. It remembers")
+	await(b, "events against the signed checkpoint. It remembers", "key.suspend")
+	lacks(t, b, "barrier.done")
 	for range 9 { // trees of many shapes
 		c.Run(t, "conclave key rotate payments/cards")
 		b.Click("Log")
 		b.Await("The log continues the")
 	}
+	b.Click("Show housekeeping")
+	b.Click("Find")
+	await(b, "Your browser has checked these 50 events", "barrier.done")
+	b.Eval(`document.getElementById("until").value = "2001-01-01"`, nil) // typing a date depends on the locale
+	b.Click("Find")
+	b.Await("No event that the nodes keep fits")
+	b.Click("the whole log")
+	b.Await("The log continues the")
 	b.Click("Earlier events")
 	await(b, "Event 0 ", "The log continues the")
 	b.Fill("Subject", "key/payments/api")
@@ -248,7 +260,7 @@ func log(t *testing.T, c *rig.Cluster) {
 	b.Rewrite(func(_ string, body []byte) []byte {
 		return regexp.MustCompile(`(?s)(<ol class="events">)\s*<li.*?</li>`).ReplaceAll(body, []byte("$1"))
 	})
-	b.Click("Log")
+	b.Open(address(c.Nodes[2]) + "log?all=on")
 	b.Await("events are missing among these")
 	b.Rewrite(nil)
 	b.Open(proof)
@@ -281,6 +293,68 @@ func provider(t *testing.T, c *rig.Cluster) {
 	b.Click("Log out")
 	b.Await("With a token")
 	c.Run(t, `conclave token list -o json | jq -e '.items[] | select(.name == "sso/kim@example.com") | .revoked'`)
+}
+
+// officer follows what needs attention to a key, and from there to the people and their grants.
+func officer(t *testing.T, c *rig.Cluster) {
+	c.Run(t, `conclave key create releases/signing --algorithm ed25519 --label team=build --label env=prod
+		conclave key update releases/signing --label team=platform --description "Signs releases" --rotate-every 90d
+		conclave key compromise releases/signing --reason "found in a build log" --yes
+		conclave key suspend payments/cards --reason "unusual traffic"
+		conclave key destroy releases/signing --reason replaced || true # it waits for approval
+		conclave group add billing demo
+		conclave grant @billing encrypt,decrypt payments --hours "mon-fri 08:00-18:00 UTC" --reason "monthly invoices"
+		conclave deny demo export payments`)
+	b := administrator(t, c, c.Nodes[0])
+	await(b, "found in a build log", "unusual traffic", "web/cookies version 1 will be destroyed in", "Your request waits for approval")
+	look(b, "attention")
+	b.Click("releases/signing")
+	await(b, "Label team: build → platform", "It is rotated every 90 days", "BEGIN PUBLIC KEY")
+	look(b, "key-updated")
+	b.Click("What to do if it is compromised")
+	look(b, "incident")
+
+	first := func(want string) {
+		t.Helper()
+		rig.Eventually(t, "the order", func() error {
+			var name string
+			if b.Eval(`document.querySelector("tbody th").textContent`, &name); name != want {
+				return fmt.Errorf("the list begins with %s, not %s", name, want)
+			}
+			return nil
+		})
+	}
+	rig.Eventually(t, "the report of a first use", func() error {
+		if b.Open(address(c.Nodes[0]) + "keys?q=payments/api"); strings.Contains(b.Text(), "none known") {
+			return fmt.Errorf("the list says: %s", b.Text())
+		}
+		return nil
+	})
+	b.Click("Keys")
+	b.Click("Name")
+	first("web/cookies")
+	b.Click("Last use")
+	first("payments/api")
+	look(b, "keys-sorted")
+	b.Fill("Sort by", "newest")
+	first("releases/signing")
+
+	b.Click("People")
+	await(b, "custodian/alice", "sso/kim@example.com 1 revoked", "@billing")
+	look(b, "people")
+	b.Click("Grants of demo")
+	await(b, "monthly invoices", "deny key.export")
+	lacks(t, b, "kim@example.com")
+	look(b, "grants")
+
+	c.Run(t, `echo '{period: 24h, chains: [{chain_id: 1, fees: {per_transaction: "0.02", per_period: "1"},' >rules.yaml
+		echo '  limits: [{asset: ETH, to: any, per_period: "20"}]}]}' >>rules.yaml
+		conclave wallet create treasury/hot --chain ethereum --rules rules.yaml`)
+	b.Click("Wallets")
+	look(b, "wallets")
+	b.Click("treasury/hot")
+	b.Await("20 of 20")
+	look(b, "wallet")
 }
 
 func unseal(c *rig.Cluster, custodian string) string {

@@ -26,13 +26,16 @@ type clusterView struct {
 	Ceremonies  []string // that are open
 	Dates       []deadline
 	Backup      string
-	Missing     string // why the requests or the dates are not known
+	Missing     string // why the keys, the requests or the dates are not known
+	Flagged     []keyGroup
+	Lockdowns   []*vaultpb.Lockdown
+	KeysMissing string // why Flagged or Lockdowns may be incomplete
 }
 
 // Calm reports whether nothing needs the visitor.
 func (c clusterView) Calm() bool {
-	approved := slices.ContainsFunc(c.Inbox.Yours, func(r request) bool { return r.GetState() == "approved" })
-	return len(c.GetAlerts())+len(c.Warnings)+len(c.Inbox.ForYou)+len(c.Ceremonies) == 0 && !approved && c.Missing == ""
+	items := len(c.GetAlerts()) + len(c.Warnings) + c.Inbox.Count() + len(c.Ceremonies) + len(c.Flagged) + len(c.Lockdowns)
+	return items == 0 && c.Missing+c.KeysMissing == ""
 }
 
 type datacenter struct {
@@ -64,8 +67,10 @@ func clusterPage(v *visit) error {
 		view.Missing = "there is no leader"
 	} else if err := v.lookAhead(&view); err != nil {
 		view.Missing = message(err)
+	} else if err := v.lookAtKeys(&view); err != nil {
+		view.KeysMissing = message(err)
 	}
-	return v.render("cluster", frame{Title: "Cluster", Section: "cluster", Live: true}, view)
+	return v.render("cluster", frame{Title: "Cluster", Section: "cluster", Live: true, Slower: s.GetKeys() / keysPerSecond}, view)
 }
 
 func datacentersOf(s *vaultpb.StatusReply) (all []datacenter) {
@@ -120,8 +125,10 @@ func (v *visit) lookAhead(view *clusterView) (err error) {
 }
 
 // briefly is the visit for calls that a page can do without.
-func (v *visit) briefly() (*visit, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(v.ctx(), glance)
+func (v *visit) briefly() (*visit, context.CancelFunc) { return v.limited(glance) }
+
+func (v *visit) limited(bound time.Duration) (*visit, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(v.ctx(), bound)
 	brief := *v
 	brief.r = v.r.WithContext(ctx)
 	return &brief, cancel

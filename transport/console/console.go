@@ -104,7 +104,7 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 	}}
 	for pattern, show := range map[string]page{
 		"GET {$}": clusterPage, "GET keys": keysPage, "GET key": keyPage, "GET change": changePage, "POST change": change,
-		"GET incident": incidentPage, "GET wallets": walletsPage, "GET wallet": walletPage,
+		"GET incident": incidentPage, "GET wallets": walletsPage, "GET wallet": walletPage, "GET people": peoplePage, "GET grants": grantsPage,
 
 		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,
@@ -247,6 +247,7 @@ type frame struct {
 	Title   string
 	Section string // of the navigation
 	Live    bool   // the script loads it again every few seconds
+	Slower  uint64 // seconds that it waits longer between two loads
 	Problem string // with what was sent
 	Who     string
 	Local   bool

@@ -258,6 +258,7 @@ func TestLookingLeavesNoRefusals(t *testing.T) {
 		v := loggedIn(t, c, c.Issue(role, "kim", time.Hour, 0)).says("!not known Approvals")
 		v.get("keys?q=HERS").says("hers", sees[0]).get("key?name=hers").says("note=<script>", sees[1]).get("ceremonies").says(sees[2]).get("log").says(sees[3])
 		v.get("requests?all=on").says("Nothing waits").get("you").says("You have none").get("proof?name=hers").says("has no others")
+		v.get("people").get("grants").get("keys?sort=-last-used").says(sees[0])
 		v.get("key?name=others").get("proof?name=others").get("change?name=others&do=suspend")
 		if v.get("change?name=hers&do=suspend"); role != fsm.RoleAdministrator {
 			v.says("The cluster would refuse", "!Reason, for the log")
@@ -341,6 +342,13 @@ func BenchmarkSearch(b *testing.B) {
 				}
 			})
 		}
+		for _, page := range [][2]string{{"first page", ""}, {"by last use", "keys?sort=-last-used"}, {"by due date", "keys?sort=due"}} {
+			b.Run(who.name+"/"+page[0], func(b *testing.B) {
+				for b.Loop() {
+					v.get(page[1]).says("!not known", "!No answer")
+				}
+			})
+		}
 	}
 }
 
@@ -404,6 +412,9 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 	loggedIn(t, c, olga).says("asks for your approval: key.destroy old").post("request", "id", ids["old"], "do", "approve", "read", "on").says("a node does not have your key")
 
 	v, node, _ := locally(t, c, olga)
+	v.get("request?id="+ids["old"]).says("Schedule a destruction: old", "!Last use") // she may not read the key
+	loggedIn(t, c, c.Issue(fsm.RoleAuditor, "eve", time.Hour, 0)).says("waits for approval: key.destroy old").
+		get("request?id=" + ids["old"]).says("the key was deactivated")
 	for says, lie := range map[string]func(*vaultpb.RequestReply){
 		"name: dear":       func(r *vaultpb.RequestReply) { r.Request.Words = harmless.GetWords() },
 		"not the request":  func(r *vaultpb.RequestReply) { r.Request.Command = harmless.GetCommand() },
@@ -479,7 +490,7 @@ func TestALogThatLiesDoesNotVerify(t *testing.T) {
 				lie(r)
 			}
 		}
-		v.get("log").says(says, "The earlier checkpoint stays")
+		v.get("log?all=on").says(says, "The earlier checkpoint stays")
 	}
 	stranger := transporttest.Serve(t, vaulttest.Start(t, "n1"))
 	foreign := must(stranger.Client(nil).GetCheckpoint(t.Context(), &vaultpb.GetCheckpointRequest{}))
@@ -531,11 +542,14 @@ func FuzzQueriesAreAnswered(f *testing.F) {
 	for _, seed := range []string{"", "k", "\xff\x00", "-1", "18446744073709551615", "^ = %zz", "suspend", strings.Repeat("a/", 500)} {
 		f.Add(seed)
 	}
+	f.Add("9999-12-31")
 	f.Fuzz(func(t *testing.T, value string) {
 		v := &visitor{TB: t, Client: v.Client, base: v.base}
 		for _, query := range []string{
 			"keys?q=", "keys?after=", "keys?class=", "key?name=", "change?name=k&do=", "change?name=k&do=suspend&version=", "request?id=", "proof?name=",
 			"log?before=", "log?earlier=", "log?subject=", "log?action=key.&after=", "login/callback?state=",
+			"keys?sort=", "keys?sort=owner&after=", "keys?sort=owner&after=owner:", "key?name=k&version=", "log?since=", "log?until=",
+			"log?subject=k&after=", "people?q=", "people?after=", "grants?who=", "grants?path=", "grants?after=",
 		} {
 			if v.get(query + url.QueryEscape(value[:min(len(value), 2000)])); v.last.StatusCode >= 500 || !strings.Contains(v.body, "</html>") {
 				t.Errorf("%s: %d %s", query, v.last.StatusCode, v.body)

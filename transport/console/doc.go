@@ -7,7 +7,10 @@
 //
 //	console.go    the routes, the headers, and what all pages share
 //	session.go    the sealed cookies            login.go      token, certificate, second factor     provider.go  OpenID Connect
-//	cluster.go    the first page                keys.go       search, and one key                   change.go    what is said before the click
+//	cluster.go    the first page                attention.go  its keys and requests                 keylist.go   search and sorting
+//	keys.go       one key                       publickey.go  its public key                        updates.go   what its updates changed
+//	people.go     identities                    grants.go     grants and denies                     logfilter.go the log's search
+//	change.go     what is said before the click
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
 //	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call

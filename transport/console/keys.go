@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -15,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keydates"
-	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 const (
@@ -29,65 +27,11 @@ const (
 	lastDays, shownUses = 7 * day, 10
 )
 
-type keysView struct {
-	Query, State, Class, Due string
-	States, Classes          []string
-	Keys                     []*vaultpb.Key
-	Next                     string
-	Problem                  string // with the search
-}
-
-// search reads the box: NAME=VALUE is a label, ^TEXT the beginning of a name, any other word a part of it.
-func search(query string) *vaultpb.ListKeysRequest {
-	q := &vaultpb.ListKeysRequest{}
-	for word := range strings.FieldsSeq(query) {
-		if prefix, begins := strings.CutPrefix(word, "^"); begins {
-			q.Prefix = prefix
-		} else if strings.Contains(word, "=") {
-			q.Labels = append(q.Labels, word)
-		} else {
-			q.Contains = append(q.Contains, word)
-		}
-	}
-	return q
-}
-
-func keysPage(v *visit) error {
-	view := keysView{Query: v.get("q"), State: v.get("state"), Class: v.get("class"), Due: v.get("due"), Next: v.get("after")}
-	classes, err := v.ListClasses(v.ctx(), &vaultpb.ListClassesRequest{})
-	if err != nil {
-		return err
-	}
-	for _, c := range classes.GetItems() {
-		view.Classes = append(view.Classes, c.GetName())
-	}
-	for s := fsm.StatePreActive; s <= fsm.StateDestroyedCompromised; s++ {
-		view.States = append(view.States, s.String())
-	}
-	q := search(view.Query)
-	q.States, q.Classes = strings.Fields(view.State), strings.Fields(view.Class)
-	if view.Due != "" {
-		q.DueWithin = durationpb.New(dueWithin)
-	}
-	for begun := time.Now(); ; {
-		q.PageToken, q.PageSize = view.Next, int32(pageSize-len(view.Keys))
-		reply, err := v.ListKeys(v.ctx(), q)
-		if kind.Of(err) == kind.InvalidArgument {
-			view.Problem = message(err)
-		} else if err != nil {
-			return err
-		}
-		view.Keys, view.Next = append(view.Keys, reply.GetItems()...), reply.GetNextPageToken()
-		if view.Next == "" || len(view.Keys) >= pageSize || time.Since(begun) > searchTime {
-			return v.render("keys", frame{Title: "Keys", Section: "keys"}, view)
-		}
-	}
-}
-
 type keyView struct {
 	*vaultpb.Key
-	Halted   bool // no node uses keys
-	Oversees bool // the visitor may know who else uses it
+	Halted   bool       // no node uses keys
+	Oversees bool       // the visitor may know who else uses it
+	Public   *publicKey // nil: the key has none
 	Uses     []use
 	Changes  []offer
 	Recent   recent
@@ -154,7 +98,7 @@ type use struct {
 
 // usesOf are the actions that a key's page shows. For an issuer that is only its main one.
 func usesOf(k *vaultpb.Key) []fsm.Action {
-	switch ops := keyops.Of(k.GetAlgorithm(), k.GetIssues()).OrObject(k.GetObject() != nil); {
+	switch ops := advice.KeyOperations(k); {
 	case k.GetIssues() != "":
 		return []fsm.Action{ops.Main}
 	case k.GetExportable() == "yes":
@@ -172,6 +116,9 @@ func keyPage(v *visit) error {
 	}
 	view := keyView{Key: k, Halted: v.halted()}
 	if view.Oversees, err = v.may(string(fsm.ReadGrants), name); err != nil {
+		return err
+	}
+	if view.Public, err = v.publicKey(k); err != nil {
 		return err
 	}
 	for _, action := range usesOf(view.Key) {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -118,24 +117,21 @@ func (p *proven) fails(err error) {
 
 type logView struct {
 	proven
-	Subject, Actor, Action string
-	Filtered               bool
-	Older, Further         string // where the list goes on
+	logFilter
+	Forwards       bool   // the node runs an earlier release, and lists the oldest first
+	Archived       bool   // the search has reached the retention point
+	Older, Further string // where the list goes on
 }
 
 func logPage(v *visit) error {
 	if err := v.demand(string(fsm.ReadLog), "administrators, auditors, and whom a grant lets read the log"); err != nil {
 		return err
 	}
-	view := logView{Subject: v.get("subject"), Actor: v.get("actor"), Action: v.get("action")}
-	if view.Subject != "" && !fsm.IsSubject(view.Subject) { // as on the command line
-		view.Subject = "key/" + view.Subject
-	}
-	view.Filtered = view.Subject+view.Actor+view.Action != ""
+	view := logView{logFilter: v.logFilter()}
 	f := frame{Title: "Log", Section: "log"}
 	q := &vaultpb.ProveEventsRequest{}
 	q.Before, _ = strconv.ParseUint(v.get("before"), 10, 64) // else the end
-	if view.Filtered {
+	if view.Filtered() {
 		if err := v.choose(&view, q); kind.Of(err) == kind.InvalidArgument {
 			return v.render("log", f.with(err), view)
 		} else if err != nil {
@@ -149,7 +145,7 @@ func logPage(v *visit) error {
 	} else if err != nil {
 		return err
 	}
-	if !view.Filtered && len(view.Entries) > 0 {
+	if !view.Filtered() && len(view.Entries) > 0 {
 		if first := view.Entries[0].Leaf; first > view.Floor {
 			view.Older = text(first)
 		}
@@ -182,7 +178,7 @@ func (v *visit) prove(view *logView, q *vaultpb.ProveEventsRequest) (err error) 
 	}
 	head, _ := view.verify(v, reply.GetCheckpoint(), reply.GetItems())
 	wanted := q.GetLeaves()
-	if end := min(cmp.Or(q.GetBefore(), head.Size), head.Size); !view.Filtered {
+	if end := min(cmp.Or(q.GetBefore(), head.Size), head.Size); !view.Filtered() {
 		for leaf := max(end-min(end, pageSize), view.Floor); leaf < end; leaf++ {
 			wanted = append(wanted, leaf)
 		}
@@ -207,22 +203,6 @@ func (v *visit) prove(view *logView, q *vaultpb.ProveEventsRequest) (err error) 
 func (v *visit) migratedAfter(earlier proof.Checkpoint) bool {
 	page, err := v.ListEvents(v.ctx(), &vaultpb.ListEventsRequest{Subject: "cluster", Actions: []string{string(fsm.ActionMigrate)}})
 	return err == nil && len(page.GetItems()) > 0 && earlier.Size <= page.GetItems()[0].GetLeaf()
-}
-
-// choose finds the leaves of a filter, the oldest first.
-func (v *visit) choose(view *logView, into *vaultpb.ProveEventsRequest) error {
-	q := &vaultpb.ListEventsRequest{Subject: view.Subject, Actor: view.Actor, Actions: strings.Fields(view.Action), PageToken: v.get("after")}
-	for begun := time.Now(); ; {
-		q.PageSize = int32(pageSize - len(into.GetLeaves()))
-		page, err := v.ListEvents(v.ctx(), q)
-		for _, e := range page.GetItems() {
-			into.Leaves = append(into.Leaves, e.GetLeaf())
-		}
-		q.PageToken, view.Further = page.GetNextPageToken(), page.GetNextPageToken()
-		if view.Further == "" || len(into.GetLeaves()) >= pageSize || time.Since(begun) > searchTime {
-			return err
-		}
-	}
 }
 
 func (p *proven) compare(earlier, head proof.Checkpoint, consistency [][]byte) {

@@ -27,12 +27,12 @@ type request struct {
 	Action   fsm.Action
 	Does     string
 	Fields   []string
-	Notation string // of the bytes, RFC 8949 §8
-	Key      string // that it is about; empty: none
-	Visible  bool   // the visitor may look at that key
-	Again    string // the page on which it is repeated; empty: none
-	Yours    bool   // the visitor has asked
-	Decides  bool   // he can approve it
+	Notation string       // of the bytes, RFC 8949 §8
+	Key      string       // that it is about; empty: none
+	Current  *vaultpb.Key // that key as the node shows it; nil: there is none, or the viewer may not see it
+	Again    string       // the page on which it is repeated; empty: none
+	Yours    bool         // the visitor has asked
+	Decides  bool         // he can approve it
 }
 
 // About tells it from others of its action, in a list.
@@ -41,6 +41,26 @@ func (r request) About() string {
 		return r.Key
 	}
 	return fmt.Sprintf("%.80s", quote.Line(strings.Join(r.Fields[:min(3, len(r.Fields))], ", ")))
+}
+
+// headline says what is being approved.
+func (r request) headline() string {
+	if r.Key == "" {
+		return sentence(r.Does)
+	}
+	return sentence(r.Does) + ": " + r.Key
+}
+
+// term is one field of a command.
+type term struct{ Name, Value string }
+
+// Terms returns every field of the signed command.
+func (r request) Terms() (all []term) {
+	for _, field := range r.Fields {
+		name, value, _ := strings.Cut(field, ": ")
+		all = append(all, term{name, value})
+	}
+	return all
 }
 
 // Open reports whether it has not ended.
@@ -132,12 +152,15 @@ func requestPage(v *visit) error { return v.showRequest(nil) }
 func (v *visit) showRequest(problem error) error {
 	r, err := v.named()
 	if err == nil && r.Key != "" {
-		r.Visible, err = v.may(string(fsm.ReadKey), r.Key)
+		if r.Current, err = v.key(r.Key); kind.Of(err) == kind.Denied || kind.Of(err) == kind.NotFound {
+			err = nil
+		}
 	}
 	if err != nil {
 		return err
 	}
-	return v.render("request", frame{Title: fmt.Sprintf("Request: %s", r.Action), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}.with(problem), r)
+	f := frame{Title: r.headline(), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
+	return v.render("request", f.with(problem), r)
 }
 
 func decide(v *visit) error {

@@ -26,7 +26,11 @@ var words = template.FuncMap{
 	"to": to, "due": due, "troubled": troubled, "date": date, "when": when, "span": span, "number": number, "size": size, "tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
 	"who":  func(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) },
 	"join": func(all []string) string { return strings.Join(all, ", ") },
-	"hex":  hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,
+	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
+
+	"lastUse": lastUse, "counted": counted, "clip": clip,
+
+	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,
 }
 
 func text(value any) string { return fmt.Sprint(value) }
@@ -64,6 +68,22 @@ func number(n uint64) string {
 		digits = digits[:i] + "," + digits[i:]
 	}
 	return digits
+}
+
+// counted puts a number before a noun with a regular plural.
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return number(uint64(n)) + " " + noun
+}
+
+// clip shortens a text for a table's cell.
+func clip(s string) string {
+	if short := fmt.Sprintf("%.40s", s); short != s {
+		return short + "…"
+	}
+	return s
 }
 
 func size(bytes uint64) string {

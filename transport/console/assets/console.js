@@ -29,7 +29,7 @@ function update(fresh) {
 
 const pause = document.getElementById("pause");
 if (pause) {
-  const stale = document.getElementById("stale");
+  const stale = document.getElementById("stale"), every = 1000 * (2 + Number(pause.dataset.slower));
   let paused = false, seen = new Date();
   const tell = (why) => {
     const text = why && `${why} This is how it was at ${seen.toISOString().slice(11, 19)} UTC.`;
@@ -51,8 +51,8 @@ if (pause) {
         tell("The node does not answer, or your session has ended: load the page again.");
       }
     }
-    setTimeout(again, 2000);
-  }, 2000);
+    setTimeout(again, every);
+  }, every);
 }
 
 const search = document.getElementById("search");

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// housekeeping is what nodes record as a matter of routine. It names what is hidden, so that a new action is shown.
+var housekeeping = func() (actions []string) {
+	for _, c := range []fsm.Command{
+		fsm.CompleteBarrier{}, fsm.AnchorUsage{}, fsm.KeepTime{}, fsm.ReplaceGossipKey{}, fsm.CertifyNode{}, fsm.DescribeDevice{},
+		fsm.ReserveUse{}, fsm.ReturnUse{}, fsm.RecordUse{}, fsm.LapseUse{}, fsm.TakeGrace{}, fsm.EndGrace{}, fsm.AgeGrace{},
+		fsm.RewrapKeys{}, fsm.RecordErasure{}, fsm.RecordWalletBackup{},
+	} {
+		actions = append(actions, string(fsm.ActionOf(c)))
+	}
+	return actions
+}()
+
+// logFilter is the log's form.
+type logFilter struct {
+	Subject, Actor, Action string
+	Since, Until           string // days in UTC, both included
+	All                    string // not empty: with housekeeping
+}
+
+func (v *visit) logFilter() logFilter {
+	f := logFilter{v.get("subject"), v.get("actor"), v.get("action"), v.get("since"), v.get("until"), v.get("all")}
+	if f.Subject != "" && !fsm.IsSubject(f.Subject) { // as on the command line
+		f.Subject = "key/" + f.Subject
+	}
+	if v.get("before") != "" { // a page of the whole log
+		f.All = "on"
+	}
+	return f
+}
+
+// Filtered reports whether the list may have gaps. assets/proof.js decides the same from the address, not trusting the page.
+func (f logFilter) Filtered() bool { return f.All == "" || f != logFilter{All: f.All} }
+
+// Hides reports whether housekeeping is left out. Anyone who names an action gets it.
+func (f logFilter) Hides() bool { return f.All == "" && f.Action == "" }
+
+// After is the address of the page that a token names.
+func (f logFilter) After(token string) string {
+	return to("log", "subject", f.Subject, "actor", f.Actor, "action", f.Action, "since", f.Since, "until", f.Until, "all", f.All,
+		"after", token)
+}
+
+func (f logFilter) request() (q *vaultpb.ListEventsRequest, err error) {
+	q = &vaultpb.ListEventsRequest{Subject: f.Subject, Actor: f.Actor, Actions: strings.Fields(f.Action), NewestFirst: true}
+	if f.Hides() {
+		q.ExceptActions = housekeeping
+	}
+	if q.Since, err = midnight(f.Since, 0); err != nil {
+		return nil, err
+	}
+	if q.Until, err = midnight(f.Until, day); err != nil {
+		return nil, err
+	}
+	if f.Until != "" && f.Until < f.Since {
+		return nil, kind.New(kind.InvalidArgument, "the last day is before the first day", nil)
+	}
+	return q, nil
+}
+
+// midnight returns the start of a day plus an offset, or nil for no day.
+func midnight(typed string, offset time.Duration) (*timestamppb.Timestamp, error) {
+	if typed == "" {
+		return nil, nil
+	}
+	at, err := time.Parse(time.DateOnly, typed)
+	if err != nil {
+		return nil, kind.New(kind.InvalidArgument, fmt.Sprintf("%.40q is not a date: write it as YYYY-MM-DD", typed), nil)
+	}
+	return timestamppb.New(at.Add(offset)), nil
+}
+
+// choose finds the leaves of a filter, the newest first.
+func (v *visit) choose(view *logView, into *vaultpb.ProveEventsRequest) error {
+	q, err := view.request()
+	if err != nil {
+		return err
+	}
+	view.Further = v.get("after")
+	for begun := time.Now(); ; {
+		q.PageToken, q.PageSize = view.Further, int32(pageSize-len(into.GetLeaves()))
+		page, err := v.ListEvents(v.ctx(), q)
+		for _, e := range page.GetItems() {
+			into.Leaves = append(into.Leaves, e.GetLeaf())
+		}
+		view.Further, view.Archived = page.GetNextPageToken(), page.GetArchived() != nil
+		if view.Further == "" || len(into.GetLeaves()) >= pageSize || time.Since(begun) > searchTime {
+			view.Forwards = len(into.GetLeaves()) > 1 && slices.IsSorted(into.GetLeaves())
+			return err
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package console
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// update is what an event changed about a key, other than its state.
+type update struct {
+	Edits []fsm.Edit
+	Lines []string
+}
+
+// updateWords explains the words of an update's detail. A whole word is looked up first, then its name; # stands for its value.
+// A sentence is left out if the event has an edit of that field, which says more.
+var updateWords = map[string]struct{ says, field string }{
+	"labels":             {"The labels changed", "label "},
+	"description":        {"The description changed", "description"},
+	"purpose":            {"The purpose changed", "purpose"},
+	"links":              {"The links changed", "link "},
+	"owner":              {"New owner: #", "owner"},
+	"users":              {"Its users are now: #", "label users"},
+	"never_exportable":   {says: "Export is permanently forbidden"},
+	"rotate_every":       {says: "It is rotated every #"},
+	"rotate_every=0s":    {says: "Its own rotation period was removed"},
+	"activate_at":        {says: "Activation is planned for #"},
+	"activate_at=none":   {says: "The planned activation was put off"},
+	"deactivate_at":      {says: "Deactivation is planned for #"},
+	"deactivate_at=none": {says: "The planned deactivation was removed"},
+	"primary":            {says: "New primary version: #"},
+	"before":             {says: "Before: #"},
+	"first_at":           {says: "A restore repeated this change of #"},
+	"unlisted":           {says: "Further changes that the log does not list: #"},
+}
+
+// Update says what the moment's event changed. What it has no words for is shown as the log has it.
+func (m moment) Update() (u update) {
+	if !isUpdate(m.Event) {
+		return u
+	}
+	var others []string
+	u.Edits, others = fsm.ReadEdits(m.Event.GetDetail())
+	for _, word := range others {
+		name, value, _ := strings.Cut(word, "=")
+		words, known := updateWords[word]
+		if !known {
+			words, known = updateWords[name]
+		}
+		covers := func(e fsm.Edit) bool {
+			return e.Field == words.field || (strings.HasSuffix(words.field, " ") && strings.HasPrefix(e.Field, words.field))
+		}
+		if !known {
+			u.Lines = append(u.Lines, word)
+		} else if !slices.ContainsFunc(u.Edits, covers) {
+			u.Lines = append(u.Lines, strings.Replace(words.says, "#", updateValue(name, value), 1))
+		}
+	}
+	return u
+}
+
+// Detail is that of an event which Update does not explain, such as a new class or budget.
+func (m moment) Detail() string {
+	if isUpdate(m.Event) || m.Event.GetAction() == string(fsm.ActionOf(fsm.CompleteBarrier{})) {
+		return ""
+	}
+	return m.Event.GetDetail()
+}
+
+func isUpdate(e *vaultpb.Event) bool {
+	return e.GetAction() == string(fsm.ActionOf(fsm.UpdateKey{})) || e.GetAction() == "key.set-primary"
+}
+
+func updateValue(name, value string) string {
+	if at, err := time.Parse(time.RFC3339, value); err == nil {
+		return date(timestamppb.New(at))
+	}
+	if every, err := time.ParseDuration(value); err == nil && name == "rotate_every" && every%day == 0 {
+		return span(every)
+	}
+	return trustDomain.ReplaceAllString(value, "")
+}
