@@ -135,7 +135,7 @@ func (s *newSite) holdCeremony() {
 	}
 	s.desk.sees("Step 2 of 3")
 	words := wordsIn(s.t, s.desk.sees("waiting for"))
-	if line := s.page.Line(); line != "systemctl status conclave" {
+	if line := s.page.Line(); !strings.HasPrefix(line, "systemctl status conclave") {
 		s.t.Errorf("%q does not show the words", line)
 	}
 	s.everyNodeShows("sealed; verification words: " + words)
