@@ -23,7 +23,7 @@ func (s ceremoniesServer) CollectCards(ctx context.Context, r *vaultpb.CollectCa
 func (s ceremoniesServer) OfferCard(ctx context.Context, r *vaultpb.OfferCardRequest) (*vaultpb.OfferCardReply, error) {
 	c, _ := pipeline.Caller(ctx) // a ticket is enough
 	o := r.GetOffer()
-	result, err := s.vault.Seal.OfferCard(c.Key, ceremony.Offer{Ticket: o.GetTicket(), Card: o.GetCard(), Proof: o.GetProof()})
+	result, err := s.vault.Seal.OfferCard(ctx, c.Key, ceremony.Offer{Ticket: o.GetTicket(), Card: o.GetCard(), Proof: o.GetProof()})
 	if err != nil {
 		return nil, err
 	}

@@ -85,7 +85,8 @@ type OfferResult struct {
 
 // OfferCard stores a card if its ticket is valid. key is the one that the caller proved in the TLS handshake, or zero.
 // Anyone can call this, so it asks no other node.
-func (k *Keeper) OfferCard(key fsm.Fingerprint, o ceremony.Offer) (r OfferResult, _ error) {
+func (k *Keeper) OfferCard(ctx context.Context, key fsm.Fingerprint, o ceremony.Offer) (r OfferResult, _ error) {
+	policy.Note(ctx, fsm.ReadCeremonies)
 	if !o.WellFormed() {
 		return r, fmt.Errorf("%w: an offer needs a card, and a ticket and a proof of %d bytes each", control.ErrInvalid, ceremony.CodeSize)
 	}

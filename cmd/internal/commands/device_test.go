@@ -58,7 +58,7 @@ func TestEveryOutputMayBeADevice(t *testing.T) {
 			return
 		case "conclave ceremony invite", "conclave ceremony minutes", "conclave custodian accept": // a folder, or a name for two files
 			return
-		case "conclave kmip client": // always a folder
+		case "conclave kmip client", "conclave custodian join": // always a folder
 			return
 		case "conclave custodian from-paper", "conclave ca issue": // a share must not be lost in a device, and a private key is read again
 			return
