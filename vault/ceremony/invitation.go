@@ -22,6 +22,9 @@ type Contact struct {
 // maxAuthorityBytes is far above an authority's certificate.
 const maxAuthorityBytes = 8 << 10
 
+// Valid reports whether the contact names a cluster, its addresses and its CA.
+func (c Contact) Valid() bool { return c.check() == nil }
+
 func (c Contact) check() error {
 	if fsm.ValidClusterID(c.ClusterID) != nil || len(c.Addresses) == 0 || len(c.Addresses) > fsm.MaxNodes || len(c.Authority) == 0 || len(c.Authority) > maxAuthorityBytes {
 		return fmt.Errorf("%w: it does not say where the cluster is", ErrIdentity)

@@ -3,6 +3,8 @@
 //
 // A custodian signs the beginning (fsm.BeginEpoch) and its roster. Where a backup has to be opened he also seals his share to the node's exchange key.
 //
+// Once the node runs, a Plan tells the custodians whom to appoint and which nodes to admit.
+//
 // A node of the former epoch is shown the same signatures, with which it stops for good (Succession).
 //
 // It knows neither where a state comes from nor how a raft group begins with it. ParseRequest and ParseAnswer are total and bounded: files come from strangers.

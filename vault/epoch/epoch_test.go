@@ -307,7 +307,11 @@ func FuzzParse(f *testing.F) {
 	text, err = a.Encode()
 	c.must(err)
 	f.Add(text)
+	text, err = planFor(c.request(true)).Encode()
+	c.must(err)
+	f.Add(text)
 	f.Fuzz(func(t *testing.T, text []byte) {
+		_, _ = epoch.ParsePlan(text)
 		if r, err := epoch.ParseRequest(text); err == nil {
 			_ = r.Describe()
 		}

@@ -325,22 +325,11 @@ func holdAppointment(ctx context.Context, env Env, f *appointFlags) error {
 	if err := wholefile.Vacant(f.out); err != nil && !errors.Is(err, fs.ErrExist) {
 		return badUsage("the file for the certificate: %v", err)
 	}
-	o := Options{Ceremony: f.ceremony, Confirm: func(ctx context.Context, question string) error {
-		if err := confirm(env)(ctx, question); err != nil {
-			return fmt.Errorf("%w; in scripts: --fingerprint", err)
-		}
-		return nil
-	}}
-	if f.fingerprint != "" {
-		if shown := fsm.Fingerprint(who.Key); !ceremony.IsFingerprint(f.fingerprint, shown) {
-			return fmt.Errorf("%w: the key in %s has the SHA-256 %s, not %s as you gave it", ErrShown, f.request, shown.Spoken("-"), f.fingerprint)
-		}
-		o.Script = true
-		o.Confirm = func(_ context.Context, question string) error {
-			progress(env).lines(question + " yes: --fingerprint")
-			return nil
-		}
+	o, err := appointOptions(env, who, f.request, f.fingerprint)
+	if err != nil {
+		return err
 	}
+	o.Ceremony = f.ceremony
 	return f.takePart(ctx, env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
 		held, err := Appoint(ctx, api, holders, who, o, progress(env))
 		if err != nil {
@@ -352,6 +341,27 @@ func holdAppointment(ctx context.Context, env Env, f *appointFlags) error {
 		}
 		return env.PrintText(view, view.text())
 	})
+}
+
+// appointOptions confirm the candidate from a file: by the fingerprint if one is given, and otherwise by asking.
+func appointOptions(env Env, who Candidate, file, fingerprint string) (Options, error) {
+	o := Options{Confirm: func(ctx context.Context, question string) error {
+		if err := confirm(env)(ctx, question); err != nil {
+			return fmt.Errorf("%w; in scripts: --fingerprint", err)
+		}
+		return nil
+	}}
+	if fingerprint != "" {
+		if shown := fsm.Fingerprint(who.Key); !ceremony.IsFingerprint(fingerprint, shown) {
+			return o, fmt.Errorf("%w: the key in %s has the SHA-256 %s, not %s as you gave it", ErrShown, file, shown.Spoken("-"), fingerprint)
+		}
+		o.Script = true
+		o.Confirm = func(_ context.Context, question string) error {
+			progress(env).lines(question + " yes: --fingerprint")
+			return nil
+		}
+	}
+	return o, nil
 }
 
 // deliver writes the certificate when it is valid.

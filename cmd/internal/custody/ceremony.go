@@ -34,6 +34,7 @@ func CeremonyCommand(env Env, more ...*cobra.Command) *cobra.Command {
 	env = withBatch(env, cmd)
 	cmd.AddCommand(inviteCommand(env), minutesCommand(env), verifyMinutesCommand(env))
 	cmd.AddCommand(genesisCommand(env), unsealCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
+	cmd.AddCommand(recoverCommand(env))
 	cmd.AddCommand(append(more, changeCustodiansCommand(env), rotateMasterCommand(env), drillCommand(env), forgetCommand(env))...)
 	return cmd
 }

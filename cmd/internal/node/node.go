@@ -340,6 +340,7 @@ func (n *node) openHealth(context.Context) error {
 	n.health = nodesocket.New(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
 	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.Logs = n.logsTrouble
+	n.health.ServeEpoch(n.replica.State)
 	n.health.ServePIN(n.token, n.log)
 	n.health.ServeLogKey(n.token, n.log)
 	n.health.ServeKeystore(n.cfg, n.token, n.replica.State, n.log)

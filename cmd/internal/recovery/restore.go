@@ -232,9 +232,12 @@ func (r *Restoration) Request(reason string, complete, rehearsal bool, out strin
 	return q, writeRequest(q, out)
 }
 
+// Matches reports whether a request was made for this backup and these logs.
+func (r *Restoration) Matches(q epoch.Request) bool { return q.Begin.Files == r.files() }
+
 // same tells whether the custodians were asked for this backup.
 func (r *Restoration) same(q epoch.Request) error {
-	if q.Begin.Files != r.files() {
+	if !r.Matches(q) {
 		return errors.New("the custodians answered a request for another backup or other --log files: pass the same files, or make " +
 			"a new request")
 	}

@@ -15,12 +15,19 @@ func RecoverCommand() *cobra.Command {
 	var file, reason, out string
 	var complete bool
 	var answers []string
+	var guided guideFlags
 	cmd := &cobra.Command{
-		Use:   "recover --config node.yaml (--reason TEXT --out REQUEST | --answer FILE …)",
+		Use:   "recover --config node.yaml (--reason TEXT (--guide DIR | --out REQUEST) | --answer FILE …)",
 		Short: "Recover a cluster from one surviving node after it has lost its quorum",
 		Long: `Use this command when more than half of the nodes are permanently lost, so that no leader can be elected. One surviving node
 continues alone with the data on its disk, once a threshold of custodians have signed the request. Stop that node's server first. If
 all disks are lost, use conclave restore.
+
+` + guideHelp + `
+
+  conclave recover --config n1.yaml --reason "n2 and n3 burnt" --guide recovery --admin dora --add-nodes n2,n3
+
+Without --guide, it does one step and lists the next ones:
 
   conclave recover --config n1.yaml --reason "n2 and n3 burnt" --out request.txt
   conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
@@ -34,9 +41,16 @@ them (conclave key release), and the custodians must appoint that administrator 
 you know that no revocation was lost.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			g, err := guided.guide(cmd, reason, complete)
+			if err != nil {
+				return err
+			}
 			cfg, err := config.LoadOwn(file)
 			if err != nil {
 				return err
+			}
+			if g != nil {
+				return g.Recover(cmd.Context(), cfg)
 			}
 			if len(answers) == 0 && (reason == "" || out == "") {
 				return errNothingToDo
@@ -63,10 +77,11 @@ you know that no revocation was lost.`,
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
 	cmd.Flags().BoolVar(&complete, "complete", false, "declare that this node has missed no revocation, so that no keys are held")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
+	guided.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
 
 // errNothingToDo is bad usage of recover and restore.
 var errNothingToDo = kind.New(kind.InvalidArgument,
-	"--reason and --out are needed for a request to the custodians, or --answer with their answer files", nil)
+	"--reason and --out are needed for a request to the custodians, or --answer with their answer files, or --guide for all steps", nil)

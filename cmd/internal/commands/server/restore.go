@@ -22,12 +22,19 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 	var complete, rehearse, noIncrement bool
 	var answers, logs []string
 	var keys recovery.LogKeys
+	var guided guideFlags
 	cmd := &cobra.Command{
-		Use:   "restore BACKUP --config node.yaml (--reason TEXT --out REQUEST | --answer FILE …)",
+		Use:   "restore BACKUP --config node.yaml (--reason TEXT (--guide DIR | --out REQUEST) | --answer FILE …)",
 		Short: "Restore a cluster from a backup",
 		Long: `Use this command when no node is left from which you could recover the cluster (conclave recover). One new node starts from
 a backup, once a threshold of custodians have signed the request and contributed their shares. Only their shares can open the
 backup.
+
+` + guideHelp + `
+
+  conclave restore nightly.backup --config n1.yaml --reason "a fire" --guide recovery --admin dora --add-nodes n2,n3
+
+Without --guide, it does one step and lists the next ones:
 
   conclave restore nightly.backup --config n1.yaml --reason "the datacentre burnt" --out request.txt
   conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
@@ -50,6 +57,10 @@ backup and that every key in it can be unwrapped. No key is used, the cluster ke
 at the end. The exit code is 9 if a key cannot be unwrapped.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			g, err := guided.guide(cmd, reason, complete)
+			if err != nil {
+				return err
+			}
 			cfg, err := config.LoadOwn(file)
 			if err != nil {
 				return err
@@ -57,28 +68,35 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			if rehearse && reason == "" {
 				reason = "a rehearsal"
 			}
-			if len(answers) == 0 && (reason == "" || out == "") {
+			if g == nil && len(answers) == 0 && (reason == "" || out == "") {
 				return errNothingToDo
 			}
-			if !rehearse { // while a cluster runs, the file changes between the two steps
-				if logs, err = recovery.WithRestrictions(args[0], logs); err != nil {
-					return err
+			open := func(tell recovery.Progress) (*recovery.Restoration, error) {
+				if !rehearse { // while a cluster runs, the file changes between the two steps
+					if logs, err = recovery.WithRestrictions(args[0], logs); err != nil {
+						return nil, err
+					}
 				}
-			}
-			if !rehearse && !noIncrement {
-				if logs, err = recovery.WithIncrement(args[0], logs); err != nil {
-					return err
+				if !rehearse && !noIncrement {
+					if logs, err = recovery.WithIncrement(args[0], logs); err != nil {
+						return nil, err
+					}
 				}
+				logKeys, err := keys.Load(rehearse && len(answers) > 0)
+				if err != nil {
+					return nil, err
+				}
+				r, err := recovery.Open(cfg, args[0], logs, tell, logKeys...)
+				if errors.Is(err, backup.ErrBackup) {
+					return nil, kind.New(kind.NotVerified, err.Error(), nil)
+				}
+				return r, err
 			}
-			logKeys, err := keys.Load(rehearse && len(answers) > 0)
-			if err != nil {
-				return err
+			if g != nil {
+				return g.Restore(cmd.Context(), cfg, open)
 			}
 			stderr := cmd.ErrOrStderr()
-			r, err := recovery.Open(cfg, args[0], logs, narrate.To(stderr), logKeys...)
-			if errors.Is(err, backup.ErrBackup) {
-				return kind.New(kind.NotVerified, err.Error(), nil)
-			}
+			r, err := open(narrate.To(stderr))
 			if err != nil {
 				return err
 			}
@@ -124,6 +142,8 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			logkey.DepositFile+" is read")
 	cmd.Flags().StringVar(&keys.Out, "log-key-out", "", "new `file` for the log key of that node")
 	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")
+	guided.register(cmd)
+	cmd.MarkFlagsMutuallyExclusive("guide", "rehearse")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }

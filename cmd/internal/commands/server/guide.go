@@ -1,0 +1,40 @@
+package server
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/guide"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+)
+
+// guideHelp is the paragraph on --guide in the help of recover and restore.
+const guideHelp = `With --guide, the command leads you through every step, until the cluster has an administrator and its new nodes are
+unsealed. It shows what it is waiting for and from whom. If it is interrupted (exit code 6), run the same command to resume.`
+
+// guideFlags turn recover and restore into a guided run.
+type guideFlags struct{ guide.Options }
+
+// register adds the flags to a command that already has --out and --answer.
+func (f *guideFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.Dir, "guide", "", "lead through all steps, and keep the files that people exchange in this `directory`")
+	cmd.Flags().StringVar(&f.Admin, "admin", "", "with --guide: `name` of the administrator to appoint, whose key is generated here")
+	cmd.Flags().StringVar(&f.AdminRequest, "admin-request", "",
+		"with --guide: `file` from conclave pki request, to appoint an administrator whose key is on another machine")
+	listflag.Var(cmd.Flags(), &f.Nodes, "add-nodes", "with --guide: `names` of the nodes that are to join this one")
+	cmd.MarkFlagsMutuallyExclusive("admin", "admin-request")
+	cmd.MarkFlagsMutuallyExclusive("guide", "out")
+	cmd.MarkFlagsMutuallyExclusive("guide", "answer")
+}
+
+// guide returns nil without --guide.
+func (f *guideFlags) guide(cmd *cobra.Command, reason string, complete bool) (*guide.Guide, error) {
+	if f.Dir != "" {
+		f.Reason, f.Complete = reason, complete
+		return guide.New(f.Options, cmd.ErrOrStderr())
+	}
+	if f.Admin != "" || f.AdminRequest != "" || len(f.Nodes) > 0 {
+		return nil, cli.BadArgument("--admin, --admin-request and --add-nodes need --guide DIR", "")
+	}
+	return nil, nil
+}

@@ -1,0 +1,193 @@
+package custody
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/epoch"
+)
+
+// Recovery is a custodian's part after an epoch has begun. It runs Unseal, Appoint and Roster when each is due, with all their checks
+// and questions. What is due follows from the cluster's state, so a second run continues where the first one stopped.
+type Recovery struct {
+	Plan epoch.Plan
+	// Administrator is the candidate of the plan, or nil.
+	Administrator *Candidate
+	// Appointing are the options for the appointment, and Options those for everything else.
+	Appointing, Options Options
+}
+
+// Complete blocks until the administrator is appointed, and the plan's nodes are in the roster and unsealed. It returns that roster.
+func (r Recovery) Complete(ctx context.Context, api vaultpb.CeremoniesClient, h *Holder, say Progress) (fsm.Roster, error) {
+	// Without a pin, the only root of trust would be the CA in the plan, which anybody can write.
+	if _, pinned := h.Pinned(r.Plan.Contact.ClusterID); !pinned {
+		return fsm.Roster{}, badUsage("%s does not know cluster %s: use the identity file with which you answered the request",
+			h.path, r.Plan.Contact.ClusterID)
+	}
+	f := &recoveryFlow{Recovery: r, talk: newTalk(api, r.Options, say), holder: h}
+	for told := ""; ; {
+		s, err := readStanding(ctx, f.talk, h)
+		if err != nil {
+			return fsm.Roster{}, err
+		}
+		awaited, err := f.advance(ctx, s)
+		if err != nil || awaited == "" {
+			return s.current(), err
+		}
+		if awaited != told {
+			say.sayf("Waiting for %s.", awaited)
+			told = awaited
+		}
+		if err := f.o.Pause(ctx); err != nil {
+			return fsm.Roster{}, fmt.Errorf("stopped while waiting for %s; run the same command to resume: %w", awaited, err)
+		}
+	}
+}
+
+type recoveryFlow struct {
+	Recovery
+	talk
+	holder *Holder
+
+	appointed bool
+	given     *UnsealReport // what became of the share; nil: it is to be given
+	givenTo   [32]byte      // hash of the roster whose nodes got it
+}
+
+// advance does what is due, and returns what it waits for; empty when nothing is left.
+func (f *recoveryFlow) advance(ctx context.Context, s standing) (awaited string, err error) {
+	if !slices.ContainsFunc(s.chain, func(r fsm.Roster) bool { return fsm.RosterHash(r) == f.Plan.Roster }) {
+		return "", fmt.Errorf("%w: the node that answers is not of the recovery in the plan: check --addr and CONCLAVE_ADDR, "+
+			"and ask the operator for the current plan", ErrShown)
+	}
+	sealed, err := f.unseal(ctx, s)
+	if err != nil {
+		return "", err
+	}
+	// The appointment comes first: a new roster would abort it, and only an administrator can let nodes join.
+	if awaited, err = f.appoint(ctx); err != nil || awaited != "" {
+		return awaited, err
+	}
+	if awaited, err = f.admit(ctx, s); err != nil || awaited != "" {
+		return awaited, err
+	}
+	if len(sealed) > 0 {
+		return "other custodians to unseal " + list(sealed), nil
+	}
+	return "", nil
+}
+
+// unseal gives the share once for each roster, and returns the nodes that still wait for others. It does not ask whether a node is
+// sealed now, so that a command which was left running does not undo "conclave seal".
+func (f *recoveryFlow) unseal(ctx context.Context, s standing) (sealed []string, err error) {
+	if roster := fsm.RosterHash(s.current()); f.given == nil || f.givenTo != roster {
+		if f.given, err = Unseal(ctx, f.api, []*Holder{f.holder}, f.o, f.say); err != nil {
+			return nil, err
+		}
+		f.givenTo = roster
+		f.given.Nodes = slices.DeleteFunc(f.given.Nodes, func(n NodeReport) bool { return !hasNode(s.recipients(), fsm.NodeID(n.Node)) })
+		if err := f.given.leftOut(nil); err != nil {
+			return nil, err
+		}
+	}
+	reply, err := f.ceremony(ctx, f.given.Ceremony)
+	if err != nil {
+		return nil, err
+	}
+	f.given.Nodes = slices.DeleteFunc(f.given.Nodes, func(n NodeReport) bool {
+		return n.Unsealed || slices.Contains(reply.GetUnsealed(), n.Node)
+	})
+	sealed = each(f.given.Nodes, func(n NodeReport) string { return n.Node })
+	if len(sealed) > 0 && reply.GetPhase() != string(fsm.PhaseShares) {
+		question := fmt.Sprintf("The unseal of %s ended before enough custodians took part. Give your share again?", list(sealed))
+		f.given, err = nil, f.o.ask(ctx, question)
+	}
+	return sealed, err
+}
+
+func (f *recoveryFlow) appoint(ctx context.Context) (awaited string, err error) {
+	if f.Administrator == nil || f.appointed {
+		return "", nil
+	}
+	open, err := f.common(ctx, appointment{talk: f.talk, who: *f.Administrator}.matter())
+	if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
+		return "", err
+	}
+	if !f.among(open.GetAppointment().GetSignatures()) {
+		o := f.Appointing
+		o.Ceremony = open.GetId()
+		open, err = Appoint(ctx, f.api, []*Holder{f.holder}, *f.Administrator, o, f.say)
+		if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
+			return "", err
+		}
+	}
+	return "other custodians to appoint " + f.Administrator.Name, nil
+}
+
+func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, err error) {
+	change := RosterChange{Admit: f.missingFrom(s.recipients())}
+	if len(change.Admit) == 0 {
+		return "", nil
+	}
+	if absent := f.missingFrom(s.members); len(absent) > 0 {
+		return "the operator to join " + list(absent), nil
+	}
+	awaited = "the roster with " + list(change.Admit) + " to take effect"
+	next, _, err := nextRoster(talk{}, s, change)
+	if err != nil {
+		return "", err
+	}
+	open, err := f.common(ctx, rosterFlow{next: next}.matter())
+	if err != nil || f.among(open.GetRoster().GetSignatures()) {
+		return awaited, err
+	}
+	o := f.o
+	o.Ceremony = open.GetId()
+	_, err = Roster(ctx, f.api, []*Holder{f.holder}, change, o, f.say)
+	if err == nil || errors.Is(err, saidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, terminal.ErrInterrupted) {
+		return awaited, err
+	}
+	if now, failed := readStanding(ctx, f.talk, f.holder); failed == nil && fsm.RosterHash(now.current()) == fsm.RosterHash(next) {
+		f.say.sayf("Enough other custodians have signed the roster.")
+		return awaited, nil
+	}
+	return "", err
+}
+
+// common returns the ceremony for a matter on which all custodians' programs settle: one that is done, or else the open one with the
+// lowest id. Custodians who confirm at the same moment each open their own, and would otherwise wait for each other forever.
+func (f *recoveryFlow) common(ctx context.Context, m matter) (chosen *vaultpb.Ceremony, _ error) {
+	reply, err := persist(ctx, f.talk, f.api.ListCeremonies, &vaultpb.ListCeremoniesRequest{Purpose: string(m.purpose)})
+	if err != nil {
+		return nil, fmt.Errorf("reading the ceremonies: %w", err)
+	}
+	for _, c := range reply.GetCeremonies() {
+		switch {
+		case !m.usable(c) || m.differs(c) != nil:
+		case c.GetPhase() == string(fsm.PhaseDone):
+			return c, nil
+		case chosen == nil || c.GetId() < chosen.GetId():
+			chosen = c
+		}
+	}
+	return chosen, nil
+}
+
+// among reports whether one of the signatures is this custodian's.
+func (f *recoveryFlow) among(signatures []*vaultpb.RosterSignature) bool {
+	return slices.Contains(each(signatures, (*vaultpb.RosterSignature).GetCustodian), string(f.holder.Name()))
+}
+
+// missingFrom returns the plan's nodes that a list lacks.
+func (f *recoveryFlow) missingFrom(nodes []fsm.RosterNode) []string {
+	return texts(slices.DeleteFunc(slices.Clone(f.Plan.Nodes), func(id fsm.NodeID) bool { return hasNode(nodes, id) }))
+}
+
+func hasNode(nodes []fsm.RosterNode, id fsm.NodeID) bool {
+	return slices.ContainsFunc(nodes, func(n fsm.RosterNode) bool { return n.ID == id })
+}

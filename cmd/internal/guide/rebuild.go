@@ -1,0 +1,170 @@
+package guide
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/wholefile"
+)
+
+// rebuild follows the new epoch from its stopped first node to a cluster whose nodes are all unsealed.
+func (g *Guide) rebuild(ctx context.Context) error {
+	g.say(fmt.Sprintf("\nEpoch %d has begun on node %s.", g.request.Begin.Epoch, g.cfg.Node))
+	planned := false
+	return g.await(ctx, func() (string, error) {
+		report, err := nodesocket.AskEpoch(ctx, g.cfg.DataDir)
+		switch {
+		case errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED):
+			return stepServer.waitsFor("you to start the server on this machine", "sudo systemctl start conclave"), nil
+		case err != nil:
+			return stepServer.waitsFor("the server on this machine to answer", quote.Line(err.Error())), nil
+		case !g.asked(report.Begun):
+			return "", g.outdated(errors.New("the running node is in another epoch"))
+		}
+		// Only now is it certain that the answers are not needed again. More of them may arrive at any time.
+		if err := g.deleteShares(); err != nil {
+			return "", err
+		}
+		if !planned {
+			if err := g.publishPlan(report); err != nil {
+				return "", err
+			}
+			planned = true
+		}
+		return g.advance(ctx, report)
+	})
+}
+
+// advance does what the report allows, and returns the status of the first step that is not done.
+func (g *Guide) advance(ctx context.Context, report nodesocket.EpochReport) (string, error) {
+	if status, err := g.appointment(report); err != nil || status != "" {
+		return status, err
+	}
+	if status, err := g.joins(ctx, report); err != nil || status != "" {
+		return status, err
+	}
+	if slices.ContainsFunc(g.nodes, func(id fsm.NodeID) bool { return !report.Members[id].InRoster }) {
+		// The fingerprints are not shown here. Custodians compare the cluster's record with the machines, and not with itself.
+		return stepAdmit.waitsFor("the custodians to admit "+strings.Join(g.options.Nodes, ", "),
+			"Read them the fingerprint that each new machine shows (conclave health).", "The roster "+g.tally(report.RosterSigned)), nil
+	}
+	if sealed := g.sealed(report, g.nodes...); len(sealed) > 0 {
+		return stepAdmit.waitsFor("the custodians to unseal the new nodes", sealed...), nil
+	}
+	if _, err := nodesocket.AskHealth(ctx, g.cfg, "serving"); err != nil { // it may have restarted since it was unsealed
+		return stepAdmit.waitsFor("this node to serve", quote.Line(err.Error()), "If it is sealed, custodians run their command again."), nil
+	}
+	g.conclude(report)
+	return "", nil
+}
+
+func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
+	plan := epoch.Plan{
+		Contact: ceremony.Contact{ClusterID: g.request.Roster().ClusterID, Addresses: []string{g.cfg.API.Advertise}, Authority: report.Authority},
+		Roster:  fsm.RosterHash(g.request.Begin.Roster), Nodes: g.nodes,
+	}
+	if g.admin != nil {
+		if err := g.admin.prepare(exists(g.path(planFile))); err != nil {
+			return fmt.Errorf("the key of %s: %w", g.admin.name, err)
+		}
+		plan.Administrator = g.admin.request
+	}
+	text, err := plan.Encode()
+	if err != nil {
+		return err
+	}
+	if err := wholefile.Publish(g.path(planFile), text); err != nil {
+		return err
+	}
+	g.say(fmt.Sprintf("\nSend %s to the custodians. %d of them run this, and leave it running:\n"+
+		"  conclave ceremony recover %s --identity FILE", g.path(planFile), g.request.Roster().Threshold, planFile))
+	if g.admin != nil && g.admin.local {
+		g.say(fmt.Sprintf("Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  ")))
+	}
+	return nil
+}
+
+func (g *Guide) appointment(report nodesocket.EpochReport) (string, error) {
+	open := g.sealed(report, g.cfg.Member().ID)
+	if a := g.admin; a != nil && !a.appointed {
+		signed, err := a.collect(report)
+		switch {
+		case err != nil:
+			return "", err
+		case !a.appointed:
+			open = append(open, fmt.Sprintf("Appointing %s %s", a.name, g.tally(signed)))
+		case a.local:
+			g.say(fmt.Sprintf("\n%s is an administrator, with these settings:\n%s", a.name,
+				strings.TrimSpace(cli.Exports(g.cfg.API.Advertise, a.caFile(), a.file(".crt"), a.file(".key")))))
+		default:
+			g.say(fmt.Sprintf("\n%s is an administrator. Send them %s and %s.", a.name, a.file(".crt"), a.caFile()))
+		}
+	}
+	if len(open) > 0 {
+		return stepAppoint.waitsFor("the custodians to run conclave ceremony recover", open...), nil
+	}
+	return "", nil
+}
+
+func (g *Guide) joins(ctx context.Context, report nodesocket.EpochReport) (string, error) {
+	var absent []string
+	details := []string{"On each new machine, run conclave join, paste its token, and start the server."}
+	for _, id := range g.nodes {
+		if _, joined := report.Members[id]; !joined {
+			absent, details = append(absent, string(id)), append(details, g.offerToken(ctx, id))
+		} else if err := wholefile.Remove(g.tokenFile(id)); err != nil {
+			return "", err
+		}
+	}
+	if len(absent) > 0 {
+		return stepJoin.waitsFor("you to join "+strings.Join(absent, ", "), details...), nil
+	}
+	return "", nil
+}
+
+// sealed returns a line for each of the nodes that waits for shares.
+func (g *Guide) sealed(report nodesocket.EpochReport, nodes ...fsm.NodeID) (lines []string) {
+	for _, id := range nodes {
+		if m := report.Members[id]; !m.Unsealed {
+			lines = append(lines, fmt.Sprintf("Unsealing %s %s", id, g.tally(m.Shares)))
+		}
+	}
+	return lines
+}
+
+// conclude lists what is left for people to decide.
+func (g *Guide) conclude(report nodesocket.EpochReport) {
+	var addresses []string
+	for _, m := range report.Members {
+		addresses = append(addresses, m.Address)
+	}
+	slices.Sort(addresses)
+	g.say("\nThe cluster is running again. What is left to do:\n  - Give clients the addresses " + strings.Join(addresses, ","))
+	runbook := "most-nodes-are-lost"
+	if g.request.Generation != 0 {
+		runbook = "all-is-lost"
+		g.say("  - Read which restrictions were applied again, in " + g.path(logFile))
+	}
+	g.say("  - Work through the checks in: conclave help " + runbook)
+	if report.Held {
+		g.say("  - Repeat the revocations that were lost, then release the held keys: conclave key release")
+	}
+	g.say("  - Have each held wallet released by its approvers: conclave help hot-wallet")
+	if g.admin != nil && g.admin.local {
+		g.say(fmt.Sprintf("  - Move %s off this machine: it has the private key of %s", g.admin.dir, g.admin.name))
+	}
+	if len(addresses) < 3 {
+		g.say("  - Add nodes, because fewer than three cannot survive a failure: conclave help machine-replaced")
+	}
+}
