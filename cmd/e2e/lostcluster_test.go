@@ -58,7 +58,7 @@ func (c *ownCluster) appoint(t *testing.T) {
 	}
 }
 
-// TestMostNodesAreLost: two nodes of three are gone. The third goes on by the word of two custodians, and a new one joins it.
+// TestMostNodesAreLost: two nodes of three are gone. The third goes on by the word of two custodians, and two new ones join it.
 func TestMostNodesAreLost(t *testing.T) {
 	t.Parallel()
 	c := own(t, "ceremony")
@@ -68,22 +68,15 @@ func TestMostNodesAreLost(t *testing.T) {
 	c.dies(t, burned)
 	kept := c.dies(t, found)
 
-	book := manualtest.Open(t, "most-nodes-are-lost.md")
-	here := []string{"n3.yaml", last.config(), "n1", "m1", "n2", "m2"}
-	ask := book.Args("recover", here...)
-	c.admin.refuses(t, 1, "stop it first", ask...)
+	g := c.guided(t, manualtest.Open(t, "most-nodes-are-lost.md"), "/etc/conclave/node.yaml", last.config())
+	g.line("sudo systemctl stop")
+	g.command = g.by("operator", g.line("conclave recover"))
+	c.admin.refuses(t, 1, "stop it first", g.command...)
 	c.stop(t, last)
 	c.admin.refuses(t, 2, "--reason and --out are needed", "recover", "--config", last.config())
-	c.answered(t, book, c.admin.ok(t, ask...), "--give-up", "m1,m2")
-	c.admin.ok(t, book.Args("recover", here...)...)
-	book.Args("server")
-	c.start(t, last)
-	c.nodes = []*member{last}
-	former := c.admin.at(last.api)
-	c.admin = former
-	c.comesBack(t, book, former)
-	c.admin.ok(t, book.Args("key release --all")...)
-	c.joins(t, burned)
+	g.begins()
+	g.rebuilds(last, "m1", "m2")
+	g.signs(9)
 
 	if err := os.Rename(kept, found.data()); err != nil { // somebody found it, and switches it on
 		t.Fatal(err)
@@ -91,10 +84,6 @@ func TestMostNodesAreLost(t *testing.T) {
 	for range 2 {
 		c.admin.refuses(t, 1, "can never come back as it was", "server", "--config", found.config())
 	}
-	if err := os.RemoveAll(found.data()); err != nil {
-		t.Fatal(err)
-	}
-	c.joins(t, found)
 	c.healthy(t)
 }
 
@@ -134,19 +123,27 @@ func TestAllIsLost(t *testing.T) {
 		c.dies(t, n)
 	}
 
-	book := manualtest.Open(t, "all-is-lost.md")
-	c.admin.ok(t, book.Args("backup verify")...)
-	first, former := c.nodes[0], c.admin.at(c.nodes[0].api)
-	c.nodes, c.admin = c.nodes[:1], former
-	here := []string{"n1.yaml", first.config()}
-	c.answered(t, book, c.admin.ok(t, book.Args("restore", here...)...), "--give-up", "m1,m2,m3")
-	c.admin.refuses(t, 1, "has signed another request", manualtest.Split(book.Peek(), "alice.answer", "alice.rehearsed", "bob.answer", "bob.rehearsed", here[0], here[1])...)
-	if o := c.admin.ok(t, book.Args("restore", here...)...); !strings.Contains(o.errors, "applied again: key.compromise of key/stolen") {
-		t.Errorf("what was revoked after the backup: %s", o.errors)
+	backup := filepath.Join(c.admin.dir, "nightly.backup")
+	g := c.guided(t, manualtest.Excerpt(t, "all-is-lost.md", "", "restore"), "nightly.backup", backup)
+	c.admin.ok(t, g.by("operator", g.line("conclave backup verify"))...)
+	first, flags := c.bareMachine(t, "m1")
+	g.command = append(g.by("operator", g.line("conclave restore")), flags...)
+	c.admin.refuses(t, 1, "no such file", swap(swap(g.command, backup, "absent.backup"), "m1", "mistyped")...) // leaves no settings
+	move(t, filepath.Join(c.admin.dir, "alice.rehearsed"), filepath.Join(g.dir, "rehearsed.answer"))
+	g.operator.runs(g.command...).sees("has signed another request")
+	g.operator.must(g.operator.cmd.Process.Signal(syscall.SIGINT))
+	g.operator.ends(6)
+	g.begins()
+	g.rebuilds(first, "m2", "m3")
+	if log := string(read(t, filepath.Join(g.dir, "recovery.log"))); !strings.Contains(log, "applied again: key.compromise of key/stolen") {
+		t.Errorf("what was revoked after the backup: %s", log)
 	}
-	book.Args("server")
-	c.start(t, first)
-	c.comesBack(t, book, former)
+	for _, secret := range []string{"alice.answer", "again.answer", "bob.answer", "m2.token"} {
+		if _, err := os.Stat(filepath.Join(g.dir, secret)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s is left behind: %v", secret, err)
+		}
+	}
+	g.signs(10)
 	if state := c.admin.field(t, "versions.0.state", "key", "get", "stolen"); state != "compromised" {
 		t.Errorf("the stolen key is %s", state)
 	}
@@ -154,7 +151,6 @@ func TestAllIsLost(t *testing.T) {
 	c.admin.refuses(t, 9, "the key has no version 2; or the version that made it was lost", lost...)
 	c.admin.ok(t, "key", "rotate", "texts")
 	c.admin.refuses(t, 9, "another one got its number", lost...)
-	c.joins(t, saves)
 	c.healthy(t)
 }
 
@@ -239,12 +235,4 @@ func (c *ownCluster) both(t *testing.T, args []string, more ...string) {
 		}
 		c.admin.ok(t, append(own, more...)...)
 	}
-}
-
-// joins sets up a machine anew, from the step of the page for it at which the old one is out.
-func (c *ownCluster) joins(t *testing.T, n *member) {
-	t.Helper()
-	book := manualtest.Excerpt(t, "machine-replaced.md", "node token", "")
-	c.nodes = append(c.nodes, n)
-	c.joinsAnew(t, n, book)
 }

@@ -1,10 +1,13 @@
 package custody
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+
+	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,13 +26,15 @@ type Recovery struct {
 }
 
 // Complete blocks until the administrator is appointed, and the plan's nodes are in the roster and unsealed. It returns that roster.
-func (r Recovery) Complete(ctx context.Context, api vaultpb.CeremoniesClient, h *Holder, say Progress) (fsm.Roster, error) {
+func (r Recovery) Complete(ctx context.Context, conn grpc.ClientConnInterface, h *Holder, say Progress) (fsm.Roster, error) {
 	// Without a pin, the only root of trust would be the CA in the plan, which anybody can write.
 	if _, pinned := h.Pinned(r.Plan.Contact.ClusterID); !pinned {
 		return fsm.Roster{}, badUsage("%s does not know cluster %s: use the identity file with which you answered the request",
 			h.path, r.Plan.Contact.ClusterID)
 	}
-	f := &recoveryFlow{Recovery: r, talk: newTalk(api, r.Options, say), holder: h}
+	f := &recoveryFlow{
+		Recovery: r, talk: newTalk(vaultpb.NewCeremoniesClient(conn), r.Options, say), cluster: vaultpb.NewClusterClient(conn), holder: h,
+	}
 	for told := ""; ; {
 		s, err := readStanding(ctx, f.talk, h)
 		if err != nil {
@@ -52,9 +57,12 @@ func (r Recovery) Complete(ctx context.Context, api vaultpb.CeremoniesClient, h 
 type recoveryFlow struct {
 	Recovery
 	talk
-	holder *Holder
+	cluster vaultpb.ClusterClient
+	holder  *Holder
 
 	appointed bool
+	started   bool          // all new nodes were seen running
+	joinedAt  uint64        // an index at which all of them were members
 	given     *UnsealReport // what became of the share; nil: it is to be given
 	givenTo   [32]byte      // hash of the roster whose nodes got it
 }
@@ -137,6 +145,9 @@ func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, e
 	if absent := f.missingFrom(s.members); len(absent) > 0 {
 		return "the operator to join " + list(absent), nil
 	}
+	if stopped, err := f.notRunning(ctx, change.Admit); err != nil || len(stopped) > 0 {
+		return "the operator to start " + list(stopped) + ", and for the data to be copied", err
+	}
 	awaited = "the roster with " + list(change.Admit) + " to take effect"
 	next, _, err := nextRoster(talk{}, s, change)
 	if err != nil {
@@ -157,6 +168,23 @@ func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, e
 		return awaited, nil
 	}
 	return "", err
+}
+
+// notRunning returns the nodes that have joined but are not ready for a share. In the roster, they would outnumber those that answer.
+func (f *recoveryFlow) notRunning(ctx context.Context, nodes []string) ([]string, error) {
+	if f.started { // the status is expensive in a large cluster
+		return nil, nil
+	}
+	status, err := persist(ctx, f.talk, f.cluster.Status, &vaultpb.StatusRequest{})
+	if err != nil {
+		return nil, fmt.Errorf("reading the status: %w", err)
+	}
+	f.joinedAt = cmp.Or(f.joinedAt, status.GetIndex())
+	stopped := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {
+		return slices.ContainsFunc(status.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetId() == id && n.GetApplied() >= f.joinedAt })
+	})
+	f.started = len(stopped) == 0
+	return stopped, nil
 }
 
 // common returns the ceremony for a matter on which all custodians' programs settle: one that is done, or else the open one with the

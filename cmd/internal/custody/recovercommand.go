@@ -89,7 +89,7 @@ func holdRecovery(ctx context.Context, env Env, r Recovery, h *Holder) error {
 		return err
 	}
 	progress(env).sayf("Leave this command running until it says that your part is done.")
-	roster, err := r.Complete(ctx, vaultpb.NewCeremoniesClient(custodianConn{conn, h}), h, progress(env))
+	roster, err := r.Complete(ctx, custodianConn{conn, h}, h, progress(env))
 	if err != nil {
 		return err
 	}

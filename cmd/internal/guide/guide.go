@@ -45,6 +45,8 @@ type Options struct {
 	Admin, AdminRequest string
 	// Nodes are the names of the nodes that are to join.
 	Nodes []string
+	// StartCommand is what the operator types to start this node.
+	StartCommand string
 }
 
 // Guide is one run of a guided recovery or restore.
@@ -79,6 +81,9 @@ func New(o Options, out io.Writer) (*Guide, error) {
 	g.admin, err = newAdministrator(o)
 	return g, err
 }
+
+// Requested reports whether a request for the custodians exists. From then on, the node's settings must be kept.
+func (g *Guide) Requested() bool { return exists(g.path(requestFile)) }
 
 // run has begin start the epoch, unless an earlier run did, and then follows the cluster until it is whole.
 func (g *Guide) run(ctx context.Context, cfg config.Config, begin func(log io.Writer) error) (err error) {

@@ -26,7 +26,7 @@ func (g *Guide) rebuild(ctx context.Context) error {
 		report, err := nodesocket.AskEpoch(ctx, g.cfg.DataDir)
 		switch {
 		case errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED):
-			return stepServer.waitsFor("you to start the server on this machine", "sudo systemctl start conclave"), nil
+			return stepServer.waitsFor("you to start the server on this machine", g.options.StartCommand), nil
 		case err != nil:
 			return stepServer.waitsFor("the server on this machine to answer", quote.Line(err.Error())), nil
 		case !g.asked(report.Begun):
@@ -57,7 +57,8 @@ func (g *Guide) advance(ctx context.Context, report nodesocket.EpochReport) (str
 	if slices.ContainsFunc(g.nodes, func(id fsm.NodeID) bool { return !report.Members[id].InRoster }) {
 		// The fingerprints are not shown here. Custodians compare the cluster's record with the machines, and not with itself.
 		return stepAdmit.waitsFor("the custodians to admit "+strings.Join(g.options.Nodes, ", "),
-			"Read them the fingerprint that each new machine shows (conclave health).", "The roster "+g.tally(report.RosterSigned)), nil
+			"Start each new node, and read out the fingerprint that conclave join showed.",
+			"The roster "+g.tally(report.RosterSigned)), nil
 	}
 	if sealed := g.sealed(report, g.nodes...); len(sealed) > 0 {
 		return stepAdmit.waitsFor("the custodians to unseal the new nodes", sealed...), nil

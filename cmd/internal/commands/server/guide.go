@@ -2,8 +2,10 @@ package server
 
 import (
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/guide"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 )
@@ -28,13 +30,35 @@ func (f *guideFlags) register(cmd *cobra.Command) {
 }
 
 // guide returns nil without --guide.
-func (f *guideFlags) guide(cmd *cobra.Command, reason string, complete bool) (*guide.Guide, error) {
+func (f *guideFlags) guide(cmd *cobra.Command, settings *draftFlags, reason string, complete bool) (*guide.Guide, error) {
 	if f.Dir != "" {
-		f.Reason, f.Complete = reason, complete
+		f.Reason, f.Complete, f.StartCommand = reason, complete, settings.startCommand()
 		return guide.New(f.Options, cmd.ErrOrStderr())
 	}
 	if f.Admin != "" || f.AdminRequest != "" || len(f.Nodes) > 0 {
 		return nil, cli.BadArgument("--admin, --admin-request and --add-nodes need --guide DIR", "")
 	}
 	return nil, nil
+}
+
+// restoreSettings writes missing settings only for a guided restore. In single steps, a mistyped --config would start on a second node.
+func restoreSettings(cmd *cobra.Command, settings *draftFlags, guided bool) (cfg config.Config, err error) {
+	if guided {
+		if cfg, err = settings.load(cmd); err == nil {
+			settings.announce(cmd, cfg)
+		}
+		return cfg, err
+	}
+	if settings.file == "" {
+		err = cli.BadArgument("--config is needed without --guide", "")
+	}
+	settings.flags.VisitAll(func(f *pflag.Flag) {
+		if f.Changed {
+			err = cli.BadArgument("--"+f.Name+" needs --guide DIR", "")
+		}
+	})
+	if err != nil {
+		return cfg, err
+	}
+	return config.LoadOwn(settings.file)
 }

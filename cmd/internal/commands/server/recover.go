@@ -41,7 +41,7 @@ them (conclave key release), and the custodians must appoint that administrator 
 you know that no revocation was lost.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			g, err := guided.guide(cmd, reason, complete)
+			g, err := guided.guide(cmd, &draftFlags{file: file}, reason, complete)
 			if err != nil {
 				return err
 			}

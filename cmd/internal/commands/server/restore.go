@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
@@ -18,7 +17,8 @@ import (
 
 // RestoreCommand is `conclave restore`.
 func RestoreCommand(env *cli.Env) *cobra.Command {
-	var file, reason, out string
+	var settings draftFlags
+	var reason, out string
 	var complete, rehearse, noIncrement bool
 	var answers, logs []string
 	var keys recovery.LogKeys
@@ -30,7 +30,7 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 a backup, once a threshold of custodians have signed the request and contributed their shares. Only their shares can open the
 backup.
 
-` + guideHelp + `
+` + guideHelp + " " + draftHelp + `
 
   conclave restore nightly.backup --config n1.yaml --reason "a fire" --guide recovery --admin dora --add-nodes n2,n3
 
@@ -57,11 +57,11 @@ backup and that every key in it can be unwrapped. No key is used, the cluster ke
 at the end. The exit code is 9 if a key cannot be unwrapped.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			g, err := guided.guide(cmd, reason, complete)
+			g, err := guided.guide(cmd, &settings, reason, complete)
 			if err != nil {
 				return err
 			}
-			cfg, err := config.LoadOwn(file)
+			cfg, err := restoreSettings(cmd, &settings, g != nil)
 			if err != nil {
 				return err
 			}
@@ -93,7 +93,10 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 				return r, err
 			}
 			if g != nil {
-				return g.Restore(cmd.Context(), cfg, open)
+				if err = g.Restore(cmd.Context(), cfg, open); err != nil && !g.Requested() {
+					return settings.discard(err)
+				}
+				return err
 			}
 			stderr := cmd.ErrOrStderr()
 			r, err := open(narrate.To(stderr))
@@ -125,7 +128,7 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			return errors.Join(err, r.Close())
 		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "the new node's configuration file (YAML)")
+	settings.register(cmd)
 	cmd.Flags().StringVar(&reason, "reason", "", "what has happened, for the custodians and the log")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
 	cmd.Flags().BoolVar(&complete, "complete", false,
@@ -144,6 +147,5 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")
 	guided.register(cmd)
 	cmd.MarkFlagsMutuallyExclusive("guide", "rehearse")
-	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }

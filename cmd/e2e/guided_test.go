@@ -1,0 +1,249 @@
+package e2e_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+)
+
+// guided runs a runbook's guided recovery, with the operator and each custodian at their own terminal.
+type guided struct {
+	t    *testing.T
+	c    *ownCluster
+	book *manualtest.Page
+	dir  string   // the guide's
+	here []string // pairs of what the page writes and what is meant here
+
+	operator *sitter
+	command  []string // the guide's
+	people   map[string]*sitter
+	acts     map[string]int // commands of the page, by who ran them
+}
+
+func (c *ownCluster) guided(t *testing.T, book *manualtest.Page, here ...string) *guided {
+	t.Helper()
+	g := &guided{t: t, c: c, book: book, operator: newSitter(t), people: map[string]*sitter{}, acts: map[string]int{}}
+	g.dir = filepath.Join(g.operator.dir, "recovery")
+	g.here = append(here, "sudo -u conclave ", "", "/var/tmp/recovery", g.dir, "n1", "m1", "n2", "m2", "n3", "m3")
+	for _, who := range []string{"alice", "bob"} {
+		g.people[who] = newSitter(t)
+		g.operator.must(os.Symlink(c.custodian(who), filepath.Join(g.people[who].dir, who+".identity")))
+	}
+	return g
+}
+
+// line takes the page's next command, which must contain the given words.
+func (g *guided) line(words string) string {
+	g.t.Helper()
+	line := g.book.Line()
+	if !strings.Contains(line, words) {
+		g.t.Fatalf("%s: expected %q, found %q", g.book.Name, words, line)
+	}
+	return line
+}
+
+// by counts a command, and returns its arguments.
+func (g *guided) by(who, line string) []string {
+	g.acts[who]++
+	return manualtest.Split(line, append([]string{"alice", who}, g.here...)...)
+}
+
+// crashes kills the guide when it shows a text, and expects the same text from the next run.
+func (g *guided) crashes(at string) {
+	g.t.Helper()
+	g.operator.sees(at)
+	g.operator.must(g.operator.cmd.Process.Kill())
+	g.operator.ends(-1)
+	g.operator.runs(g.command...).sees(at)
+}
+
+func (g *guided) carry(name, from, to string) {
+	g.t.Helper()
+	g.operator.must(os.WriteFile(filepath.Join(to, name), read(g.t, filepath.Join(from, name)), 0o600))
+}
+
+func lastFingerprint(t *testing.T, text string) string {
+	t.Helper()
+	all := fingerprints.FindAllString(text, -1)
+	if len(all) == 0 {
+		t.Fatalf("no fingerprint in:\n%s", text)
+	}
+	return strings.Join(strings.Fields(all[len(all)-1]), "-")
+}
+
+// confirms says yes to a question, which must show the fingerprint that was read out.
+func (o *sitter) confirms(fingerprint string) {
+	o.t.Helper()
+	if asked := o.sees(yesOrNo); lastFingerprint(o.t, asked) != fingerprint {
+		o.t.Fatalf("%s was read out, and the question is:\n%s", fingerprint, asked)
+	}
+	_, err := o.keys.WriteString("yes\r")
+	o.must(err)
+}
+
+// begins starts the guide, and brings it the answers.
+func (g *guided) begins() {
+	g.t.Helper()
+	fingerprint := lastFingerprint(g.t, g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol"))
+	g.c.admin.refuses(g.t, 1, "another guide is running", g.command...)
+	answer := g.line("conclave custodian answer")
+	for who, person := range g.people {
+		g.carry("request.txt", g.dir, person.dir)
+		person.runs(g.by(who, answer)...).confirms(fingerprint)
+		person.answers(yesOrNo, "yes") // the lost nodes are off
+		person.ends(0)
+	}
+	g.line("sudo install")
+	g.carry("alice.answer", g.people["alice"].dir, g.dir)
+	g.operator.must(os.Link(filepath.Join(g.dir, "alice.answer"), filepath.Join(g.dir, "again.answer")))
+	g.operator.must(os.WriteFile(filepath.Join(g.dir, "bob.answer"), []byte("half copied"), 0o600))
+	g.crashes("has alice; needs 1 of bob, carol Ignoring bob.answer")
+	g.carry("bob.answer", g.people["bob"].dir, g.dir)
+	g.crashes("Step 2 of 5")
+}
+
+// rebuilds takes the first node to a cluster with an administrator and two new machines.
+func (g *guided) rebuilds(first *member, names ...string) {
+	t, c := g.t, g.c
+	t.Helper()
+	g.line("sudo systemctl")
+	c.nodes, c.admin = []*member{first}, c.admin.at(first.api)
+	c.start(t, first)
+	dora := lastFingerprint(t, g.operator.sees("Step 3 of 5"))
+	complete := g.line("conclave ceremony recover")
+	for _, who := range []string{"alice", "bob"} {
+		g.carry("plan.txt", g.dir, g.people[who].dir)
+		g.people[who].runs(g.by(who, complete)...).confirms(dora)
+		if who == "alice" {
+			g.crashes("Appointing dora has alice; needs 1 of bob, carol")
+		}
+	}
+	g.crashes(names[1] + ": its token is in")
+	c.admin.refuses(t, 4, "was revoked", "key", "list")
+
+	join := g.line("conclave join")
+	g.line("sudo systemctl")
+	var shown []string
+	for _, name := range names {
+		n, flags := c.bareMachine(t, name)
+		token := read(t, filepath.Join(g.dir, name+".token"))
+		shown = append(shown, lastFingerprint(t, c.admin.input(token).ok(t, append(g.by("operator", join), flags...)...).out))
+		c.nodes = append(c.nodes, n)
+	}
+	g.people["alice"].sees("the operator to start")
+	for _, n := range c.nodes[1:] {
+		c.start(t, n)
+	}
+	for _, who := range []string{"alice", "bob"} {
+		for _, fingerprint := range shown {
+			g.people[who].confirms(fingerprint)
+		}
+		if who == "alice" {
+			g.crashes("The roster has alice")
+		}
+	}
+	for _, person := range g.people {
+		person.ends(0, "Unsealed: m1, m2, m3. Your part is done")
+	}
+	g.operator.ends(0, "The cluster is running again", "conclave key release")
+	for line := range strings.Lines(g.operator.screen) {
+		if m := exportLine.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
+			c.admin = c.admin.with(m[1], m[2])
+		}
+	}
+	c.admin.refuses(t, 10, "finished at", g.command...)
+}
+
+// bareMachine returns a machine without settings, and the flags that keep it on loopback and in the test's directory.
+func (c *ownCluster) bareMachine(t *testing.T, name string) (*member, []string) {
+	t.Helper()
+	addrs := free(t, 2)
+	n := &member{id: name, api: addrs[0], dir: filepath.Join(c.dir, "new-"+name)}
+	return n, []string{"--config", n.config(), "--data-dir", n.data(), "--api", addrs[0], "--cluster", addrs[1]}
+}
+
+// signs releases the keys, and compares the number of commands with what the page says.
+func (g *guided) signs(commands int) {
+	t, c := g.t, g.c
+	t.Helper()
+	release, sign := g.by("dora", g.line("conclave key release")), g.by("dora", g.line("conclave sign"))
+	g.operator.must(os.WriteFile(filepath.Join(c.admin.dir, "test.txt"), []byte("a message"), 0o600))
+	c.admin.refuses(t, 8, "conclave key release payments/eu", sign...)
+	c.admin.ok(t, release...)
+	c.admin.ok(t, sign...)
+	for _, n := range g.acts {
+		commands -= n
+	}
+	if commands != 0 || g.acts["alice"] != 2 || g.acts["bob"] != 2 {
+		t.Errorf("commands by person: %v", g.acts)
+	}
+	c.back(t)
+	c.signsEverywhere(t)
+	g.people["alice"].runs("unseal", "--identity", "alice.identity").ends(0) // her file has the new addresses
+}
+
+// TestGuidedRecoveryMixesWithSingleSteps also covers an administrator whose key stays elsewhere, scripts, and mistakes.
+func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
+	t.Parallel()
+	c := own(t, "ceremony")
+	c.asOnThePages(t)
+	last := c.nodes[2]
+	c.dies(t, c.nodes[0])
+	c.dies(t, c.nodes[1])
+	c.stop(t, last)
+	c.nodes, c.admin = []*member{last}, c.admin.at(last.api)
+	dora := c.admin.field(t, "key_sha256", "pki", "request", "--name", "dora")
+	plain := []string{"recover", "--config", last.config(), "--reason", "a fire"}
+	with := func(flags ...string) []string { return slices.Concat(plain, flags) }
+	operator := &sitter{t: t, dir: c.admin.dir}
+	shared := t.TempDir()
+	operator.must(os.Chmod(shared, 0o777))
+	for words, flags := range map[string][]string{
+		"need --guide":          {"--admin", "dora"},
+		"--admin NAME or":       {"--guide", "work"},
+		"the new administrator": {"--guide", "work", "--admin", "../dora"},
+		"not a certificate":     {"--guide", "work", "--admin-request", "dora.key"},
+		"which is this node":    {"--guide", "work", "--admin", "dora", "--add-nodes", "m1,m3"},
+		"other users can write": {"--guide", shared, "--admin", "dora"},
+	} {
+		c.admin.refuses(t, 2, words, with(flags...)...)
+	}
+	interrupted := func(command []string) string {
+		shown := operator.runs(command...).sees("Step 1 of 5")
+		operator.must(operator.cmd.Process.Signal(syscall.SIGINT))
+		operator.ends(6, "to resume")
+		return lastFingerprint(t, shown)
+	}
+	replaced := with("--guide", "replaced", "--complete")
+	interrupted(replaced)
+	c.admin.ok(t, with("--out", "request.txt")...)
+	c.admin.refuses(t, 1, "not the latest request", replaced...)
+
+	guide := with("--guide", "work", "--admin-request", "dora.csr")
+	c.both(t, strings.Fields("custodian answer work/request.txt --identity alice.identity --out alice.answer --give-up m1,m2"),
+		"--fingerprint", interrupted(guide))
+	c.admin.refuses(t, 1, "--complete=false", append(slices.Clone(guide), "--complete")...)
+	c.admin.ok(t, with("--answer", "alice.answer", "--answer", "bob.answer")...)
+	c.start(t, last)
+	operator.runs(guide...).sees("Step 3 of 5")
+
+	complete := []string{"ceremony", "recover", "work/plan.txt", "--identity", "alice.identity", "--batch", "--fingerprint", dora}
+	c.admin.refuses(t, 2, "the plan comes later", swap(complete, "work/plan.txt", "work/request.txt")...)
+	c.admin.refuses(t, 1, "as you gave it", swap(complete, dora, strings.Repeat("ab", 32))...)
+	alice := &sitter{t: t, dir: c.admin.dir}
+	alice.runs(complete...).sees("Waiting for other custodians to appoint dora")
+	alice.must(alice.cmd.Process.Signal(syscall.SIGINT))
+	alice.ends(6, "to resume")
+	c.admin.ok(t, swap(complete, "alice.identity", "bob.identity")...)
+	c.admin.ok(t, complete...)
+	operator.ends(0, "Send them work/admin/dora.crt", "Add nodes")
+	c.admin = c.admin.with("CONCLAVE_CERT", "work/admin/dora.crt").with("CONCLAVE_KEY", "dora.key")
+	c.serving(t, 20*time.Second)
+	c.admin.ok(t, "key", "release", "--all")
+}

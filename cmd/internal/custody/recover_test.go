@@ -1,0 +1,137 @@
+package custody_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/epoch"
+)
+
+// alone returns a sealed cluster of one node, as a recovery leaves it, and a plan to which custodians say yes.
+func alone(t *testing.T) (*cluster, *people, custody.Recovery) {
+	t.Helper()
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol")
+	hold(t, c, 2, p)
+	roster, _ := c.state().Roster()
+	plan := epoch.Plan{Contact: ceremony.Contact{ClusterID: c.ID}, Roster: fsm.RosterHash(roster)}
+	return c, p, custody.Recovery{Plan: plan, Appointing: agreeing(), Options: agreeing()}
+}
+
+func (c *cluster) connectionOf(t *testing.T, h *custody.Holder) grpc.ClientConnInterface {
+	t.Helper()
+	certificate, err := h.Certificate(c.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.dial(func(cfg *client.Config) { cfg.Certificate = certificate })
+}
+
+func (c *cluster) completes(t *testing.T, r custody.Recovery, h *custody.Holder) error {
+	t.Helper()
+	_, err := r.Complete(within(t), c.connectionOf(t, h), h, nil)
+	return err
+}
+
+func TestRecoveryGivesNoShareForAnotherPlan(t *testing.T) {
+	c, p, r := alone(t)
+	r.Plan.Roster[0]++
+	if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, custody.ErrShown) {
+		t.Errorf("another epoch: %v", err)
+	}
+	r.Plan.Roster[0]--
+	r.Plan.Contact.ClusterID = "another"
+	if err := c.completes(t, r, p.open(t, "alice")); !isUsage(err) {
+		t.Errorf("another cluster: %v", err)
+	}
+	if len(c.given) > 0 {
+		t.Errorf("shares went to %v", c.given)
+	}
+}
+
+func TestRecoverySignsNothingAfterANo(t *testing.T) {
+	c, p, r := alone(t)
+	c.Join("n2")
+	dora, no := requested(t, "dora"), errors.New("no")
+	r.Plan.Nodes = []fsm.NodeID{"n2"}
+	for about, who := range map[string]*custody.Candidate{"the key of dora": &dora, "the keys of node n2": nil} {
+		asked := ""
+		r.Options.Confirm = func(_ context.Context, question string) error { asked = question; return no }
+		r.Administrator, r.Appointing = who, r.Options
+		if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, no) || !strings.Contains(asked, about) {
+			t.Errorf("%s: %v after %q", about, err, asked)
+		}
+	}
+	all := c.state().Ceremonies()
+	if begun := slices.Concat(all.All(fsm.PurposeAppointment), all.All(fsm.PurposeRoster)); len(begun) > 0 || slices.Contains(c.given, "n2") {
+		t.Errorf("%d ceremonies began, and shares went to %v", len(begun), c.given)
+	}
+}
+
+// Custodians who confirm at the same moment each open a ceremony.
+func TestRecoverySettlesOnOneCeremony(t *testing.T) {
+	c, p, r := alone(t)
+	dora, own := requested(t, "dora"), agreeing()
+	r.Administrator, own.Ceremony = &dora, custody.Another
+	holders := []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}
+	for _, h := range holders {
+		if _, err := custody.Appoint(within(t), c.as(t, h), []*custody.Holder{h}, dora, own, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waits := errors.New("waits")
+	r.Options.Pause = func(context.Context) error { return waits }
+	for _, h := range holders {
+		if err := c.completes(t, r, h); err != nil && !errors.Is(err, waits) {
+			t.Fatal(err)
+		}
+	}
+	done := slices.DeleteFunc(c.state().Ceremonies().All(fsm.PurposeAppointment), func(c fsm.Ceremony) bool { return c.Phase != fsm.PhaseDone })
+	if len(done) != 1 {
+		t.Errorf("%d appointments are done", len(done))
+	}
+}
+
+func TestRecoveryContinuesWhenOthersSignFirst(t *testing.T) {
+	c, p, r := alone(t)
+	c.Join("n2")
+	others := []*custody.Holder{p.open(t, "bob"), p.open(t, "carol")}
+	r.Plan.Nodes = []fsm.NodeID{"n2"}
+	r.Options.Confirm = func(context.Context, string) error {
+		_, err := custody.Roster(within(t), c.as(t, others[0]), others, custody.RosterChange{Admit: []string{"n2"}}, agreeing(), nil)
+		if err == nil {
+			_, err = custody.Unseal(within(t), c.as(t, others[0]), others[:1], agreeing(), nil)
+		}
+		return err
+	}
+	if err := c.completes(t, r, p.open(t, "alice")); err != nil {
+		t.Fatal(err)
+	}
+	if n, _ := c.state().Node("n2"); n.UnsealedAt == 0 {
+		t.Error("n2 is sealed")
+	}
+}
+
+// All custodians' programs give their shares at the same moment, so the ceremony can end under one that is not needed.
+func TestRecoveryContinuesWhenOthersUnsealFirst(t *testing.T) {
+	c, p, r := alone(t)
+	others := []*custody.Holder{p.open(t, "bob"), p.open(t, "carol")}
+	c.give = func(*vaultpb.SubmitShareRequest) {
+		c.give = nil
+		if _, err := custody.Unseal(within(t), c.as(t, others[0]), others, agreeing(), nil); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := c.completes(t, r, p.open(t, "alice")); err != nil {
+		t.Error(err)
+	}
+}
