@@ -48,7 +48,8 @@ func TestInvalidPlans(t *testing.T) {
 		spoil(&p)
 		body, err := cbor.Marshal(p)
 		c.must(err)
-		if _, err := epoch.ParsePlan(pem.EncodeToMemory(&pem.Block{Type: "CONCLAVE RECOVERY PLAN", Bytes: body})); !errors.Is(err, epoch.ErrPlan) {
+		text := pem.EncodeToMemory(&pem.Block{Type: "CONCLAVE RECOVERY PLAN", Bytes: body})
+		if _, err := epoch.ParsePlan(text); !errors.Is(err, epoch.ErrPlan) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -69,7 +69,8 @@ type recoveryFlow struct {
 
 // advance does what is due, and returns what it waits for; empty when nothing is left.
 func (f *recoveryFlow) advance(ctx context.Context, s standing) (awaited string, err error) {
-	if !slices.ContainsFunc(s.chain, func(r fsm.Roster) bool { return fsm.RosterHash(r) == f.Plan.Roster }) {
+	planned := slices.ContainsFunc(s.chain, func(r fsm.Roster) bool { return fsm.RosterHash(r) == f.Plan.Roster })
+	if !planned || s.clusterID() != f.Plan.Contact.ClusterID {
 		return "", fmt.Errorf("%w: the node that answers is not of the recovery in the plan: check --addr and CONCLAVE_ADDR, "+
 			"and ask the operator for the current plan", ErrShown)
 	}

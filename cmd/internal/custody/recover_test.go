@@ -95,7 +95,8 @@ func TestRecoverySettlesOnOneCeremony(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	done := slices.DeleteFunc(c.state().Ceremonies().All(fsm.PurposeAppointment), func(c fsm.Ceremony) bool { return c.Phase != fsm.PhaseDone })
+	all := c.state().Ceremonies().All(fsm.PurposeAppointment)
+	done := slices.DeleteFunc(all, func(c fsm.Ceremony) bool { return c.Phase != fsm.PhaseDone })
 	if len(done) != 1 {
 		t.Errorf("%d appointments are done", len(done))
 	}
