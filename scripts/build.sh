@@ -9,6 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 [ $# -eq 1 ] || { sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2; }
 export CGO_ENABLED=${CGO_ENABLED:-0}
 echo "building for $(go env GOOS)/$(go env GOARCH)" >&2
+# The linker drops the debug information, so the compiler need not make it. Packages compile side by side, so one thread each is enough.
 # With -v the compiler names each package as it begins it; everything else is an error, and is shown.
-go build -v -trimpath -buildvcs=auto -ldflags='-s -w' -o "$1" ./cmd/conclave 2>&1 |
+go build -v -trimpath -buildvcs=auto -gcflags='all=-dwarf=false -c=1' -ldflags='-s -w' -o "$1" ./cmd/conclave 2>&1 |
   awk '/^[^ :]+$/ { if (++n % 50 == 0) print "  " n " packages compiled"; next } { print }' >&2

@@ -4,20 +4,32 @@
 #
 #   CONCLAVE_RELEASE_KEY=~/.ssh/release ./scripts/release.sh       signs with an SSH key (for verifying, see SECURITY.md)
 #   ./scripts/release.sh --trial                                   any commit, and neither a key nor the network; GOTOOLCHAIN=local spares it the Go of go.mod
+#   ./scripts/release.sh --trial --target deb                      only that target: amd64, arm64, amd64_fips, deb or sbom; repeatable
 #
 # CONCLAVE_VULNDB=file:///FOLDER is a copy of the vulnerability database, where vuln.go.dev cannot be reached: golang.org/x/vulndb has one in data/osv.
 set -euo pipefail
 umask 022 # the packages' files have the modes they are made with
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-trial=
-case ${1:-} in
-  '') ;;
-  --trial) trial=1 ;;
-  *) sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
-esac
 say() { printf '%s\n' "release: $*" >&2; }
 die() { say "$*"; exit 1; }
+usage() { say "$*"; sed -n '2,9s/^# \{0,1\}//p' scripts/release.sh >&2; exit 2; }
+
+trial= targets=
+while [ $# -gt 0 ]; do
+  case $1 in
+    --trial) trial=1 ;;
+    --target)
+      shift
+      case ${1:-} in
+        amd64 | arm64 | amd64_fips | deb | sbom) targets+=" $1 " ;;
+        *) usage "there is no target '${1:-}'" ;;
+      esac ;;
+    *) usage "unknown argument '$1'" ;;
+  esac
+  shift
+done
+wanted() { [[ -z $targets || $targets == *" $1 "* ]]; }
 
 if [ -z "$trial" ]; then
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
@@ -29,7 +41,8 @@ else
 fi
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 GOTOOLCHAIN=${GOTOOLCHAIN:-$(awk '$1 == "toolchain" { print $2 }' go.mod)}
-export GOTOOLCHAIN SOURCE_DATE_EPOCH LC_ALL=C TZ=UTC GOFIPS140=off GOFLAGS=-trimpath
+export GOTOOLCHAIN SOURCE_DATE_EPOCH LC_ALL=C TZ=UTC GOFIPS140=off
+export GOFLAGS="-trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w" # compiles as build.sh does, so that each package is compiled once
 
 out=dist
 rm -rf "$out"
@@ -56,12 +69,15 @@ if [ -z "$trial" ] || [ -n "${CONCLAVE_VULNDB:-}" ]; then
   { [ -z "$found" ] || printf '%s\n\n' "$CONCLAVE_VULNREASON"; cat "$work/report"; } >"$out/vulnerabilities.txt"
 fi
 
-say "manual pages, reference, completion"
-go run -tags docs ./cmd/conclave docs "$work/docs"
-gzip -n -9 "$work"/docs/man1/*
+if [ "$targets" != " sbom " ]; then
+  say "manual pages, reference, completion"
+  go run -tags docs ./cmd/conclave docs "$work/docs"
+  gzip -n -9 "$work"/docs/man1/*
+fi
 
 # The archive that ends in _fips has Go's frozen FIPS 140-3 module. Its version is written out: "certified" would change its meaning with the toolchain.
 for kind in amd64 arm64 amd64_fips; do
+  wanted "$kind" || continue
   name=conclave_${version#v}_linux_$kind arch=${kind%_fips} module=off
   [ "$kind" = "$arch" ] || module=v1.0.0
   dir=$work/$name
@@ -75,23 +91,24 @@ for kind in amd64 arm64 amd64_fips; do
 done
 
 # The Debian package is for this machine's kind. Its program has PKCS#11, which needs glibc.
-arch=$(dpkg --print-architecture)
-root=$work/deb
-install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
-CGO_ENABLED=1 ./scripts/build.sh "$root/usr/bin/conclave"
-install -m 0644 scripts/package/conclave.service "$root/usr/lib/systemd/system/conclave.service"
-install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
-install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
-install -m 0644 README.md SECURITY.md scripts/package/node.yaml "$work/docs/commands.md" "$root/usr/share/doc/conclave"
-install -d "$root/usr/share/conclave"
-install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$root/usr/share/conclave"
-install -m 0644 LICENSE "$root/usr/share/doc/conclave/copyright"
-cp -r "$work/docs/man1" "$root/usr/share/man"
-"$root/usr/bin/conclave" completion bash >"$root/usr/share/bash-completion/completions/conclave"
-"$root/usr/bin/conclave" completion zsh >"$root/usr/share/zsh/vendor-completions/_conclave"
-install -m 0755 scripts/package/postinst scripts/package/postrm "$root/DEBIAN"
-glibc=$(objdump -T "$root/usr/bin/conclave" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1)
-cat >"$root/DEBIAN/control" <<CONTROL
+if wanted deb; then
+  arch=$(dpkg --print-architecture)
+  root=$work/deb
+  install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
+  CGO_ENABLED=1 ./scripts/build.sh "$root/usr/bin/conclave"
+  install -m 0644 scripts/package/conclave.service "$root/usr/lib/systemd/system/conclave.service"
+  install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
+  install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
+  install -m 0644 scripts/package/README.md SECURITY.md scripts/package/node.yaml "$work/docs/commands.md" "$root/usr/share/doc/conclave"
+  install -d "$root/usr/share/conclave"
+  install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$root/usr/share/conclave"
+  install -m 0644 LICENSE "$root/usr/share/doc/conclave/copyright"
+  cp -r "$work/docs/man1" "$root/usr/share/man"
+  "$root/usr/bin/conclave" completion bash >"$root/usr/share/bash-completion/completions/conclave"
+  "$root/usr/bin/conclave" completion zsh >"$root/usr/share/zsh/vendor-completions/_conclave"
+  install -m 0755 scripts/package/postinst scripts/package/postrm "$root/DEBIAN"
+  glibc=$(objdump -T "$root/usr/bin/conclave" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1)
+  cat >"$root/DEBIAN/control" <<CONTROL
 Package: conclave
 Version: $(tr - "~" <<<"${version#v}")
 Architecture: $arch
@@ -105,13 +122,16 @@ Description: distributed, replicated key vault
  Makes, keeps, uses, rotates and destroys cryptographic keys on several machines
  at once. Custodians share the master key, and nobody opens it alone.
 CONTROL
-still "$root"
-dpkg-deb --build --root-owner-group -Zxz "$root" "$out/conclave_${version#v}_$arch.deb" >&2
+  still "$root"
+  dpkg-deb --build --root-owner-group -Zxz "$root" "$out/conclave_${version#v}_$arch.deb" >&2
+fi
 
-say "SBOM (CycloneDX)"
-go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main cmd/conclave -output "$work/sbom.json" . 2>"$work/sbom.log" ||
-  { cat "$work/sbom.log" >&2; exit 1; }
-sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/conclave_${version#v}.sbom.json"
+if wanted sbom; then
+  say "SBOM (CycloneDX)"
+  go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main cmd/conclave -output "$work/sbom.json" . 2>"$work/sbom.log" ||
+    { cat "$work/sbom.log" >&2; exit 1; }
+  sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/conclave_${version#v}.sbom.json"
+fi
 
 (cd "$out" && sha256sum -- * >SHA256SUMS)
 if [ -n "${CONCLAVE_RELEASE_KEY:-}" ]; then

@@ -1,12 +1,20 @@
 #!/usr/bin/env bash
 # Makes two trial releases of what is here, committed or not, in two places and by two different shells: they must be the same files. Then does with them what a user does.
+#
+#   ./scripts/package/test.sh deb    leaves out the archives and the SBOM, and so compiles for one platform instead of four
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 die() { echo "release test: $*" >&2; exit 1; }
 
+case $* in
+  '') only=() archives=(amd64 arm64 amd64_fips) ;;
+  deb) only=(--target deb) archives=() ;;
+  *) die "the only argument is deb" ;;
+esac
+
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-a=$dir/a b=$dir/another/place
+repository=$PWD a=$dir/a b=$dir/another/place
 commit=$(git stash create)
 for place in "$a" "$b"; do
   git clone -q --no-tags . "$place"
@@ -29,29 +37,49 @@ if "$a/scripts/release.sh" --trial 2>"$dir/log"; then die "a release with a know
 grep -q 'the program contains GO-2000-0001' "$dir/log" || die "a release with a known vulnerability failed for another reason: $(tail "$dir/log")"
 
 export CONCLAVE_VULNREASON="GO-2000-0001 is invented."
-"$a/scripts/release.sh" --trial
-(umask 077 && TMPDIR=$dir/another TZ=Asia/Tokyo GOFLAGS=-buildvcs=false "$b/scripts/release.sh" --trial) 2>"$dir/log" || die "the second release failed: $(cat "$dir/log")"
-diff -r "$a/dist" "$b/dist" || die "the same commit made two different releases"
+"$a/scripts/release.sh" --trial "${only[@]}"
+if "$a/scripts/release.sh" --trial --target rpm 2>"$dir/log"; then die "an unknown target was accepted"; fi
+grep -q "there is no target 'rpm'" "$dir/log"
+
+# The second release is made in parts, which must add up to the first.
+again() {
+  (umask 077 && TMPDIR=$dir/another TZ=Asia/Tokyo GOFLAGS=-buildvcs=false "$b/scripts/release.sh" --trial "$@") 2>"$dir/log" ||
+    die "the second release failed: $(cat "$dir/log")"
+  cat "$b/dist/SHA256SUMS" >>"$dir/sums"
+}
+again --target deb
+[ "$(wc -l <"$dir/sums")" -eq 2 ] || die "--target deb made more than the package and the vulnerability report: $(cat "$dir/sums")"
+[ $# -gt 0 ] || CONCLAVE_VULNDB='' again --target amd64 --target arm64 --target amd64_fips --target sbom
+LC_ALL=C sort -k 2 "$dir/sums" | diff "$a/dist/SHA256SUMS" - || die "the same commit made two different releases"
 
 cd "$a/dist"
 grep -qx "$CONCLAVE_VULNREASON" vulnerabilities.txt
 
 # holds FILE...: the list on standard input has these, and besides them folders and the commands' manual pages only.
 holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z0-9-]*[.]1[.]gz$' | sort) || die "an archive holds other files than it should"; }
-for kind in amd64 arm64 amd64_fips; do
+has_version() { env -i "$1" version | grep -x 'version *v0.0.1' >/dev/null || die "$1 does not say its version: $(env -i "$1" version)"; }
+for kind in "${archives[@]}"; do
   name=conclave_0.0.1_linux_$kind arch=${kind%_fips}
   tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml}
   tar -xzf "$name.tar.gz" -C "$dir"
   go version -m "$dir/$name/conclave" | grep -q "GOARCH=$arch" || die "$name has a program for another machine"
+  [ "$arch" != "$(go env GOARCH)" ] || has_version "$dir/$name/conclave"
+  [ "$kind" != "$(go env GOARCH)_fips" ] || "$a/scripts/package/fips.sh" "$dir/$name/conclave"
 done
-[ "$(go env GOARCH)" != amd64 ] || "$a/scripts/package/fips.sh" "$dir/conclave_0.0.1_linux_amd64_fips/conclave"
 deb=$(echo ./*.deb)
 dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave,lib/{systemd/system/conclave.service,{sysusers,tmpfiles}.d/conclave.conf}} \
   ./usr/share/{conclave/{alerts.yml,dashboard.json},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{README.md,SECURITY.md,commands.md,copyright,node.yaml}}
 dpkg-deb -x "$deb" "$dir/deb"
 [ -z "$(find "$dir/deb" ! -perm -a=r)" ] || die "the Debian package has files that only root can read"
-for program in "$dir/conclave_0.0.1_linux_$(go env GOARCH)/conclave" "$dir/deb/usr/bin/conclave"; do
-  "$program" version | grep -qx 'version *v0.0.1' || die "$program does not say its version: $("$program" version)"
+
+# The package's README refers only to what is installed.
+readme=$dir/deb/usr/share/doc/conclave/README.md
+if grep -E 'go (build|install)|git clone|\]\(' "$readme"; then die "the package's README needs a checkout"; fi
+grep -oE '/usr/[A-Za-z/.]+' "$readme" | while read -r path; do
+  [ -e "$dir/deb$path" ] || die "the package's README names $path, which it lacks"
+done
+grep -oE 'conclave help [a-z-]+' "$readme" | while read -r _ _ topic; do
+  "$dir/deb/usr/bin/conclave" help "$topic" >/dev/null
 done
 
 # What SECURITY.md tells users to do accepts the release, and neither a changed file nor a changed list.
@@ -63,4 +91,20 @@ for file in "$deb" SHA256SUMS; do
   echo >>"$file"
   if bash "$dir/check" >"$dir/log" 2>&1; then die "a changed $file was accepted: $(cat "$dir/log")"; fi
   mv "$dir/kept" "$file"
+done
+
+# go install fetches the module's URL, which git redirects to the first clone. It gets a module cache of its own, so that the invented
+# version stays out of the real one, which serves the dependencies. Those are compiled already, and our packages are not optimised.
+module=$(go -C "$a" list -m) downloads=$(go env GOMODCACHE)/cache/download
+go -C "$a" mod download
+cd "$dir"
+GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$a.insteadOf" GIT_CONFIG_VALUE_0="https://$module" \
+  GOPROXY=file://$downloads GONOPROXY=$module GOSUMDB=off GOMODCACHE=$dir/modules GOBIN=$dir/bin GOFLAGS=-modcacherw \
+  go install -trimpath -gcflags='all=-dwarf=false -c=1' -gcflags="$module/...=-dwarf=false -c=1 -N -l" -ldflags=-s \
+  "$module/cmd/conclave@latest"
+
+rm -rf "$a" "$b" "$dir/modules" # an installed program needs no sources
+for program in "$dir/deb/usr/bin/conclave" "$dir/bin/conclave"; do
+  has_version "$program"
+  "$repository/scripts/package/quickstart.sh" "$program"
 done
