@@ -62,7 +62,8 @@ if [ -z "$trial" ] || [ -n "${CONCLAVE_VULNDB:-}" ]; then
   "$work/govulncheck" -mode=binary -show=verbose ${CONCLAVE_VULNDB:+-db="$CONCLAVE_VULNDB"} "$work/symbols" >"$work/report" || code=$?
   [ "$code" -eq 0 ] || cat "$work/report" >&2
   found=$(sed -n '/^=== Package Results/q; s/^Vulnerability #[0-9]*: //p' "$work/report")
-  [ "$code" -eq 0 ] || [ -n "$found" ] || die "govulncheck failed; where vuln.go.dev cannot be reached, name a copy of it in CONCLAVE_VULNDB"
+  # Exit code 3 means findings. After any other failure the report may be incomplete.
+  [[ $code == 0 || ($code == 3 && -n $found) ]] || die "govulncheck failed; where vuln.go.dev cannot be reached, name a copy of it in CONCLAVE_VULNDB"
   for id in $found; do
     [[ ${CONCLAVE_VULNREASON:-} == *"$id"* ]] || die "the program contains $id: raise what has it in go.mod, or say in CONCLAVE_VULNREASON why $id does no harm"
   done

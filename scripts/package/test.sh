@@ -27,6 +27,7 @@ ssh-keygen -q -t ed25519 -N '' -C test -f "$dir/key"
 mkdir "$dir/db"
 cat >"$dir/db/GO-2000-0001.json" <<'OSV'
 {"schema_version": "1.3.1", "id": "GO-2000-0001", "modified": "2000-01-01T00:00:00Z", "published": "2000-01-01T00:00:00Z", "summary": "Invented", "details": "Invented",
+ "database_specific": {"url": "https://example.com/GO-2000-0001"},
  "affected": [{"package": {"name": "go.etcd.io/bbolt", "ecosystem": "Go"}, "ranges": [{"type": "SEMVER", "events": [{"introduced": "0"}]}],
   "ecosystem_specific": {"imports": [{"path": "go.etcd.io/bbolt", "symbols": ["Open"]}]}}]}
 OSV
@@ -54,6 +55,7 @@ LC_ALL=C sort -k 2 "$dir/sums" | diff "$a/dist/SHA256SUMS" - || die "the same co
 
 cd "$a/dist"
 grep -qx "$CONCLAVE_VULNREASON" vulnerabilities.txt
+grep -q 'Found in: go.etcd.io/bbolt' vulnerabilities.txt || die "the vulnerability report is incomplete"
 
 # holds FILE...: the list on standard input has these, and besides them folders and the commands' manual pages only.
 holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z0-9-]*[.]1[.]gz$' | sort) || die "an archive holds other files than it should"; }
@@ -101,7 +103,7 @@ cd "$dir"
 GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$a.insteadOf" GIT_CONFIG_VALUE_0="https://$module" \
   GOPROXY=file://$downloads GONOPROXY=$module GOSUMDB=off GOMODCACHE=$dir/modules GOBIN=$dir/bin GOFLAGS=-modcacherw \
   go install -trimpath -gcflags='all=-dwarf=false -c=1' -gcflags="$module/...=-dwarf=false -c=1 -N -l" -ldflags=-s \
-  "$module/cmd/conclave@latest"
+  "$module/cmd/conclave@latest" 2>"$dir/log" || die "go install failed: $(tail "$dir/log")"
 
 rm -rf "$a" "$b" "$dir/modules" # an installed program needs no sources
 for program in "$dir/deb/usr/bin/conclave" "$dir/bin/conclave"; do
