@@ -38,17 +38,22 @@ func TestPagesFitATerminal(t *testing.T) {
 
 // TestTheProgramIsTheExample: what the page shows is compiled.
 func TestTheProgramIsTheExample(t *testing.T) {
-	example, err := os.ReadFile("../../transport/client/example_test.go")
-	if err != nil {
-		t.Fatal(err)
+	unindented := func(path string) string {
+		text, err := os.ReadFile("../../" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.ReplaceAll(string(text), "\t", "")
 	}
-	page, err := os.ReadFile("../../docs/guides/programs.md")
-	if err != nil {
-		t.Fatal(err)
+	examples := unindented("transport/client/example_test.go") + unindented("transport/client/groups_example_test.go")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(unindented("docs/guides/programs.md"), -1)
+	if len(blocks) == 0 {
+		t.Fatal("programs.md shows no Go")
 	}
-	code := regexp.MustCompile(`(?s)\nfunc sign\(.*?\n}\n`).Find(page)
-	if len(code) == 0 || !strings.Contains(string(example), string(code)) {
-		t.Errorf("programs.md and the example of the client differ:\n%s", code)
+	for _, block := range blocks {
+		if !strings.Contains(examples, block[1]) {
+			t.Errorf("programs.md and the examples of the client differ:\n%s", block[1])
+		}
 	}
 }
 

@@ -1,6 +1,23 @@
-// Package client is the Go SDK of Conclave: every method of the API as a method of Client, over gRPC with mutual TLS 1.3, with
-// failover between the nodes it was given.
+// Package client is the Go SDK of Conclave. Make one [Client] with [FromEnv] or [New], and share it:
 //
+//	c, err := client.FromEnv() // one for the whole program
+//	if err != nil {
+//		return nil, err
+//	}
+//	defer c.Close()
+//	return c.Crypto().Sign(ctx, "payments/eu", message)
+//
+// Three groups cover everyday work with plain Go values, and each has an example:
+//
+//   - [Keys] creates, lists, rotates, suspends and destroys keys.
+//   - [Crypto] signs, verifies, encrypts and decrypts.
+//   - [Wallets] signs Ethereum and Bitcoin transactions.
+//
+// For everything else, each call of the API is a method of Client, with the messages of package vaultpb.
+//
+// # Connections and errors
+//
+// A Client uses gRPC with mutual TLS 1.3, and fails over between nodes.
 // It speaks only to the addresses in Config, until Config.Discover says otherwise: in that order at first, then the near ones first. A call goes to the node
 // that answered last; when that node cannot answer (down, no quorum, no lease, sealed) the call goes to the others in
 // order, round after round with growing pauses, until the context ends. A refusal that another node would repeat (not found,
@@ -14,7 +31,7 @@
 // Key operations that are under way at the same time share a stream, unless they have call options or metadata other than
 // WithRequestID. Batch sends many in one call. Both fall back to unary calls on a node of an older release.
 //
-// Begin with FromEnv. Signer and Decrypter give private keys of the cluster to whoever takes those of the standard library.
+// Signer and Decrypter give private keys of the cluster to whoever takes those of the standard library.
 // EncryptFile, DecryptFile, RewrapFile, SignFile and VerifyFile take streams of any size.
 //
 // It links no server code. A Client starts goroutines that measure how far the nodes are, and those of its

@@ -24,9 +24,7 @@ func sign(ctx context.Context, message []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer c.Close()
-	request := &vaultpb.SignRequest{Name: "payments/eu", Data: message}
-	reply, err := c.Sign(ctx, request)
-	return reply.GetSignature(), err
+	return c.Crypto().Sign(ctx, "payments/eu", message)
 }
 
 // A program signs with a key that it may use. It goes on when a node is lost.
@@ -46,7 +44,7 @@ func Example_errors() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	_, err = c.Sign(context.Background(), &vaultpb.SignRequest{Name: "payments/mars", Data: []byte("hello")})
+	_, err = c.Crypto().Sign(context.Background(), "payments/mars", []byte("hello"))
 	switch {
 	case errors.Is(err, kind.NotFound):
 		fmt.Println("there is no such key")

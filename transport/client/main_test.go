@@ -64,6 +64,8 @@ func (s *stage) serve() {
 		_, err := admin.CreateKey(s.Context(), &vaultpb.CreateKeyRequest{Name: name, Algorithm: algorithm})
 		s.must(err)
 	}
+	_, err := admin.CreateWallet(s.Context(), hotWallet("ethereum", "ETH", 1))
+	s.must(err)
 	dir := s.TempDir()
 	ca, cert, key := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "app.crt"), filepath.Join(dir, "app.key")
 	s.must(os.WriteFile(ca, c.CA(), 0o600))

@@ -42,3 +42,21 @@ func Pages[P any, Q Query[P], R List](ctx context.Context, list func(context.Con
 		}
 	}
 }
+
+// listed yields the converted items of all pages, and ends after an error.
+func listed[R interface{ GetItems() []M }, M proto.Message, T Key | Wallet](pages iter.Seq2[R, error], of func(M) T) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for page, err := range pages {
+			if err != nil {
+				var none T
+				yield(none, err)
+				return
+			}
+			for _, item := range page.GetItems() {
+				if !yield(of(item), nil) {
+					return
+				}
+			}
+		}
+	}
+}
