@@ -7,6 +7,18 @@ func ActorOf(cluster string, role Role, name string) Actor {
 	return Actor("spiffe://" + cluster + "/" + string(role) + "/" + name)
 }
 
+// Is reports whether a equals ActorOf(cluster, role, name). It allocates nothing, because every call asks several times.
+func (a Actor) Is(cluster string, role Role, name string) bool {
+	rest := string(a)
+	for _, part := range [...]string{"spiffe://", cluster, "/", string(role), "/"} {
+		if !strings.HasPrefix(rest, part) {
+			return false
+		}
+		rest = rest[len(part):]
+	}
+	return rest == name
+}
+
 // parts are empty for an actor that is none of a cluster's.
 func (a Actor) parts() (cluster, role, name string) {
 	rest, ours := strings.CutPrefix(string(a), "spiffe://")

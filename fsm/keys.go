@@ -304,6 +304,7 @@ func (k *Key) changeable() error {
 func (k *Key) share() {
 	k.Algorithm, k.Class, k.Owner = shared(k.Algorithm), shared(k.Class), shared(k.Owner)
 	for i := range k.Versions {
+		k.Versions[i].MadeBy = shared(k.Versions[i].MadeBy)
 		if d := k.Versions[i].Destruction; d != nil {
 			for j := range d.Receipts {
 				r := &d.Receipts[j]
@@ -315,11 +316,17 @@ func (k *Key) share() {
 
 // Version finds a version of the key.
 func (k Key) Version(v Version) (KeyVersion, bool) {
+	found := k.VersionRecord(v)
+	return deref(found, found != nil)
+}
+
+// VersionRecord is Version without a copy; nil if there is none. It must not be modified.
+func (k *Key) VersionRecord(v Version) *KeyVersion {
 	i, ok := slices.BinarySearchFunc(k.Versions, v, func(have KeyVersion, want Version) int { return cmp.Compare(have.Version, want) })
 	if !ok {
-		return KeyVersion{}, false
+		return nil
 	}
-	return k.Versions[i], true
+	return &k.Versions[i]
 }
 
 // PrimaryVersion is the one that makes new protection. Every key in a State has one; the zero Key has the zero version.

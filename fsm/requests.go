@@ -22,7 +22,7 @@ type request struct {
 
 // requests are remembered, so that one that comes again has its first answer and is not executed again.
 type requests struct {
-	ordinary    sorted[requestKey, *request] // within RequestHorizon
+	ordinary    requestTable                 // within RequestHorizon
 	perActor    sorted[Actor, int]           // how many of them are whose
 	urgent      sorted[requestKey, *request] // the last MaxUrgentRequests
 	urgentOrder sorted[uint64, requestKey]   // of those, by index
@@ -83,11 +83,11 @@ func (x *execution) admissibleRequest() error {
 }
 
 // find what is remembered under an id.
-func (r *requests) find(key requestKey) (*request, bool) {
+func (r *requests) find(key requestKey) (request, bool) {
 	if one, ok := r.urgent.Get(key); ok {
-		return one, true
+		return *one, true
 	}
-	return r.ordinary.Get(key)
+	return r.ordinary.get(key)
 }
 
 // Remembers reports whether somebody's request was executed, so that a repeat gets its first answer.
@@ -132,7 +132,7 @@ func (x *execution) remember() {
 // add keeps the last MaxUrgentRequests of the urgent ones, in the order in which they came: the times in their ids say nothing.
 func (r *requests) add(one *request) {
 	if one.Urgent == 0 {
-		r.ordinary.Set(one.Key, one)
+		r.ordinary.set(*one)
 		r.count(one.Key.actor(), 1)
 		return
 	}
@@ -161,14 +161,10 @@ func (r *requests) count(who Actor, by int) {
 // forget evicts what is past the horizon: exactly the ids that admissibleRequest refuses from now on.
 func (r *requests) forget(horizon Time) {
 	for {
-		key, _, ok := r.ordinary.Min()
+		who, ok := r.ordinary.popBefore(horizon)
 		if !ok {
 			return
 		}
-		if at, _ := uuidTime(string(key.id())); !at.Before(horizon) {
-			return
-		}
-		r.ordinary.Delete(key)
-		r.count(key.actor(), -1)
+		r.count(who, -1)
 	}
 }

@@ -146,7 +146,7 @@ func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action
 		Generation: m.Generation, Exportable: m.Exportable, MadeInSoftware: !m.HardwareSafe && !k.PublicOnly, Imported: from.elsewhere(), PublicKey: m.PublicKey, Blob: m.Blob, MAC: m.MAC, Aliases: m.aliases(),
 	}
 	if !v.Imported {
-		v.MadeBy = m.MadeBy
+		v.MadeBy = shared(m.MadeBy)
 	}
 	if len(m.PublicKey) > 0 { // the log says whom the cluster believes since when, and nodes that were told of different keys have different logs
 		detail = strings.TrimSpace(fmt.Sprintf("%s public_key=sha256:%x", detail, sha256.Sum256(m.PublicKey)))

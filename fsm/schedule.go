@@ -51,10 +51,10 @@ type Due struct {
 // period of a class can change without touching its keys: class names whose period is to be added; "" for dates of their own.
 type dueEntry struct {
 	class   string
-	kind    DueKind
-	at      Time
 	subject string
+	at      Time
 	version Version
+	kind    DueKind // last, so that it needs no padding of its own
 }
 
 // compare is no cmp.Or: that compares the texts even when the first field has decided, and the index compares some twenty times a key.

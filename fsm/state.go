@@ -98,7 +98,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		tombstoneTable,
 		table(8, func(s *State) *sorted[KeyID, *Use] { return &s.uses }, func(u *Use) KeyID { return u.Key }, (*restoration).restoreUse),
 		table(9, func(s *State) *sorted[uint64, *PendingBarrier] { return &s.barriers }, func(b *PendingBarrier) uint64 { return b.Index }, nil),
-		table(10, func(s *State) *sorted[requestKey, *request] { return &s.requests.ordinary }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),
+		ordinaryRequests(10),
 		table(11, func(s *State) *sorted[requestKey, *request] { return &s.requests.urgent }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),
 		table(13, func(s *State) *sorted[Actor, *Identity] { return &s.identities }, func(i *Identity) Actor { return i.ID }, nil),
 		table(14, func(s *State) *sorted[string, *ForeignAuthority] { return &s.foreign }, func(a *ForeignAuthority) string { return a.Name }, nil),
