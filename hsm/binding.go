@@ -19,7 +19,8 @@ const (
 // Encode returns the canonical bytes of b: the label and every field, each string preceded by its length in four bytes, so that
 // no two bindings have the same encoding. All integers are big endian.
 func (b Binding) Encode() []byte {
-	out := appendField(nil, []byte(bindingLabel))
+	const usual = 256 // bytes, with the blob that BindingMessage appends for a secret key
+	out := appendField(make([]byte, 0, usual), []byte(bindingLabel))
 	out = appendField(out, []byte(b.ClusterID))
 	out = appendField(out, []byte(b.KeyID))
 	out = binary.BigEndian.AppendUint32(out, b.Version)

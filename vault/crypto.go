@@ -107,12 +107,13 @@ func (cr *Crypto) Encrypt(ctx context.Context, c policy.Principal, name fsm.KeyN
 	if err := in.validate(); err != nil { // before it is asked whether there is such a key: the answer must tell strangers nothing
 		return Output{}, err
 	}
-	if public, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name, Input: &guard.Input{Context: in.Context}}); err != nil {
+	req := guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name, Input: &guard.Input{Context: in.Context, Bare: in.Bare.data()}}
+	if public, err := cr.decrypts(ctx, req); err != nil {
 		return Output{}, err
 	} else if public {
 		return cr.encryptPublic(ctx, c, name, in)
 	}
-	return cr.encrypt(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, Name: name}, in)
+	return cr.encrypt(ctx, req, in)
 }
 
 func (cr *Crypto) encrypt(ctx context.Context, req guard.Request, in Plaintext) (Output, error) {

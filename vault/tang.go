@@ -151,7 +151,7 @@ func (cr *Crypto) AdvertiseTang(ctx context.Context, from netip.Addr, name fsm.K
 	if earlier, found := signer.Version(asked); found && asked != signer.Primary {
 		signers = append(signers, earlier)
 	}
-	return cr.signTang(ctx, exchange.Version, signer.Name, signers)
+	return cr.signTang(ctx, *exchange.Version, signer.Name, signers)
 }
 
 // signTang makes the advertisement of an exchange key and of some versions of the signing key, each of which signs it.

@@ -17,8 +17,8 @@ type accountID struct {
 type account struct {
 	id    accountID
 	block atomic.Pointer[block]
-	busy  chan struct{} // holds one who reserves or returns
-	seq   uint64        // of the last reservation; with busy
+	busy  turn   // held while a block is reserved or returned
+	seq   uint64 // of the last reservation; with busy
 
 	waitingOperations, waitingBytes atomic.Uint64 // what operations wait for
 
@@ -44,7 +44,7 @@ const (
 )
 
 func newAccount(id accountID) *account {
-	a := &account{id: id, busy: make(chan struct{}, 1)}
+	a := &account{id: id}
 	a.want.Store(a.least())
 	return a
 }

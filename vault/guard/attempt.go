@@ -100,7 +100,7 @@ func isDead(used error) bool { return errors.Is(used, hsm.ErrHandle) || errors.I
 // open lends a cached working copy, unwrapping it if there is none.
 func (g *Guard) open(ctx context.Context, sel Selected) (Key, func(), error) {
 	return g.cache.get(ctx, cacheID(sel), func(ctx context.Context) (key Key, err error) {
-		err = g.masters.with(ctx, Wrapped(g.cfg.ClusterID(), sel.Key, sel.Version), func(k hsm.WrappedKey) (err error) {
+		err = g.masters.with(ctx, Wrapped(g.cfg.ClusterID(), *sel.Key, *sel.Version), func(k hsm.WrappedKey) (err error) {
 			key, err = g.cfg.Keys.port.Open(ctx, k)
 			return err
 		})

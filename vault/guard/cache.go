@@ -74,11 +74,15 @@ func (c *cache) get(ctx context.Context, i id, open func(context.Context) (Key, 
 		c.entries.Add(i, e)
 	}
 	e.holders++
+	opened := e.key != nil && e.err == nil
 	c.unlock()
 	if !found {
 		c.fill(ctx, i, e, open)
 	}
 	release := func() { c.mu.Lock(); c.drop(e); c.unlock() }
+	if opened { // the select would lock two channels
+		return e.key, release, nil
+	}
 	select {
 	case <-e.ready:
 	case <-ctx.Done():

@@ -62,7 +62,8 @@ func TestADroppedCopyIsReplacedOnce(t *testing.T) {
 		d := &dropping{fail: fmt.Errorf("mac: %w", c.fail), dying: c.dying}
 		g := New(Config{Uses: &usage.Log{}, Keys: KeysOf(d), ClusterID: func() string { return "c" }})
 		uses := 0
-		used, err := g.lend(t.Context(), Selected{}, func(ctx context.Context, k Key, _ Selected) error {
+		sel := Selected{Key: &fsm.Key{}, Version: &fsm.KeyVersion{}}
+		used, err := g.lend(t.Context(), sel, func(ctx context.Context, k Key, _ Selected) error {
 			uses++
 			_, err := k.MAC(ctx, nil)
 			return err

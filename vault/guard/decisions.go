@@ -24,7 +24,6 @@ const decisionSlots = 1 << 13
 type decision struct {
 	req      Request
 	sel      Selected
-	key      *fsm.Key
 	class    *fsm.Class
 	caller   policy.Grounds
 	cluster  string
@@ -69,7 +68,8 @@ func (d *decision) holds(s *fsm.State) bool {
 	if d.index.Load() == index {
 		return true
 	}
-	if d.restriction != s.Barriers().LastRestriction() || d.key != s.KeyRecord(d.req.Name) || d.class != s.Classes().Record(d.key.Class) || d.caller != policy.GroundsOf(s, d.req.Caller) || d.cluster != s.ClusterID() {
+	if d.restriction != s.Barriers().LastRestriction() || d.sel.Key != s.KeyRecord(d.req.Name) ||
+		d.class != s.Classes().Record(d.sel.Key.Class) || d.caller != policy.GroundsOf(s, d.req.Caller) || d.cluster != s.ClusterID() {
 		return false
 	}
 	d.index.Store(index)
@@ -103,7 +103,7 @@ func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, erro
 		return verdict{}, refusedMode(s, req, err), err
 	}
 	d := &decision{
-		req: question, sel: sel, key: s.KeyRecord(req.Name), class: s.Classes().Record(sel.Key.Class),
+		req: question, sel: sel, class: s.Classes().Record(sel.Key.Class),
 		caller: policy.GroundsOf(s, req.Caller), cluster: s.ClusterID(), accounts: g.ledger.of(s, req.Op, sel), restriction: s.Barriers().LastRestriction(),
 	}
 	d.index.Store(s.Applied())

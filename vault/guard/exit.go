@@ -21,10 +21,12 @@ var ExitKey any = exitKey{}
 // Released is a result that left the guard, as far as its permission goes.
 type Released struct {
 	guard *Guard
-	req   Request
-	index uint64 // of the state that gave the permission
-	rests lease.Lease
-	at    time.Time
+	// The request is kept in two parts, so that the many results of a stream share the large one.
+	question    *Request
+	particulars particulars
+	index       uint64 // of the state that gave the permission
+	rests       lease.Lease
+	at          time.Time
 }
 
 // atOnce is the longest that a result takes that did not have to wait. Usually it takes some ten microseconds.
@@ -39,7 +41,7 @@ func (g *Guard) leaves(ctx context.Context, req Request, v verdict) {
 		if in := req.Input; in != nil && req.Bytes > keptInput {
 			req.Input = &Input{Context: in.Context, approved: in.approved}
 		}
-		e.Leaves(Released{g, req, v.state.Applied(), v.rests, time.Now()})
+		e.Leaves(Released{g, &v.req, req.particulars(), v.state.Applied(), v.rests, time.Now()})
 	}
 }
 
@@ -62,9 +64,10 @@ func (r *Released) Again() error {
 	if (r.rests == serving || r.rests == g.cfg.Available()) && r.rests != (lease.Lease{}) && g.Fences() == nil && g.cfg.State().Applied() == r.index {
 		return nil
 	}
-	v, err := g.check(r.req, lease.Lease.ValidSurely)
+	req := r.question.with(r.particulars)
+	v, err := g.check(req, lease.Lease.ValidSurely)
 	if err == nil {
-		err = r.req.outgrown(&v.sel)
+		err = req.outgrown(&v.sel)
 	}
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func (g *Guard) Export(ctx context.Context, req Request, to hsm.Recipient, recor
 	var wrapped []byte
 	err := g.settled(ctx, req, func() (err error) {
 		sel, err = g.attempt(ctx, req, func(ctx context.Context, sel Selected) (used, err error) {
-			err = g.masters.with(ctx, Wrapped(g.cfg.ClusterID(), sel.Key, sel.Version), func(k hsm.WrappedKey) (err error) {
+			err = g.masters.with(ctx, Wrapped(g.cfg.ClusterID(), *sel.Key, *sel.Version), func(k hsm.WrappedKey) (err error) {
 				wrapped, err = exporter.Export(ctx, k, to)
 				return err
 			})

@@ -154,11 +154,24 @@ func (r Request) RewrapsTo(sel Selected) fsm.Version {
 	return cmp.Or(r.Input.To, sel.Key.Primary)
 }
 
-// question is the request without what differs from call to call.
-func (r Request) question() Request {
-	r.Bytes, r.Input, r.Caller.Call, r.count = 0, nil, policy.Call{}, 0
+// particulars are the fields of a Request that differ from call to call.
+type particulars struct {
+	bytes, count uint64
+	input        *Input
+	call         policy.Call
+}
+
+func (r *Request) particulars() particulars {
+	return particulars{r.Bytes, r.count, r.Input, r.Caller.Call}
+}
+
+func (r Request) with(p particulars) Request {
+	r.Bytes, r.count, r.Input, r.Caller.Call = p.bytes, p.count, p.input, p.call
 	return r
 }
+
+// question is the request without its particulars.
+func (r Request) question() Request { return r.with(particulars{}) }
 
 // approve spends an approval, unless the call has done so.
 func (g *Guard) approve(ctx context.Context, req Request, sel Selected) error {
@@ -197,8 +210,9 @@ func (r *Request) unapproved(sel *Selected) error {
 
 // Selected is the version that a request was resolved to, and what a caller must be told about it.
 type Selected struct {
-	Key     fsm.Key
-	Version fsm.KeyVersion
+	// Key and Version are the state's own records, and must not be modified. They are nil if the request was refused.
+	Key     *fsm.Key
+	Version *fsm.KeyVersion
 	Warning string
 	Index   uint64 // of the state that decided
 
@@ -293,7 +307,7 @@ func (g *Guard) settled(ctx context.Context, req Request, try func() error) (err
 	policy.Note(ctx, req.Op)
 	defer func() { g.refused(ctx, req, err) }()
 	err = try()
-	if !negative(err) && !is(err, ErrFenced, hsm.ErrGeneration) {
+	if err == nil || (!negative(err) && !is(err, ErrFenced, hsm.ErrGeneration)) {
 		return err
 	}
 	if e := g.cfg.CatchUp(ctx); e != nil {
@@ -321,8 +335,8 @@ func negative(err error) bool {
 
 // decide is a function of the state and the request alone.
 func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
-	k, found := s.Key(req.Name)
 	on := s.OfKey(req.Name)
+	k := on.Key
 	if req.Input != nil {
 		on.Context = req.Input.Context
 	}
@@ -330,19 +344,19 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if err != nil {
 		return Selected{}, err
 	}
-	if !found {
+	if k == nil {
 		return Selected{}, fmt.Errorf("%w: there is no key %q", ErrNotFound, req.Name)
 	}
 	if !keyops.Fits(req.Op, k.Algorithm) {
 		return Selected{}, fmt.Errorf("%w: you cannot %s with a key for %s", ErrWrongKey, req.Op.Verb(), k.Algorithm)
 	}
-	v, found := version(k, req.Version)
-	if !found {
+	v := k.VersionRecord(cmp.Or(req.Version, k.Primary))
+	if v == nil {
 		return Selected{}, fmt.Errorf("%w: key %q has no version %d", ErrNotFound, req.Name, req.Version)
 	}
-	p := s.Permit(req.Op, &k, v, req.Reason)
+	p := s.Permit(req.Op, k, *v, req.Reason)
 	if !p.Allowed {
-		return Selected{}, refusal(p, k, v)
+		return Selected{}, refusal(p, *k, *v)
 	}
 	if err := req.outdated(s); err != nil {
 		return Selected{}, err
@@ -351,13 +365,6 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 		return Selected{}, fmt.Errorf("%w: %s version %d is %s, and %s takes the role administrator, or a grant of %s", ErrKeyState, k.Name, v.Version, v.State, req.Op.Verb(), exception)
 	}
 	return Selected{Key: k, Version: v, Warning: p.Warning, Index: s.Applied(), mode: leaseMode(s, k.Class), exception: p.Exception, approval: p.Approval, conditional: conditional}, nil
-}
-
-func version(k fsm.Key, v fsm.Version) (fsm.KeyVersion, bool) {
-	if v == 0 {
-		v = k.Primary
-	}
-	return k.Version(v)
 }
 
 func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {

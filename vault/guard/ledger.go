@@ -50,10 +50,7 @@ func (a accounts) forgotten() bool {
 
 // of finds or opens the accounts of an operation under a state.
 func (l *ledger) of(s *fsm.State, op fsm.Action, sel Selected) accounts {
-	k := s.KeyRecordByID(sel.Key.ID)
-	if k == nil {
-		return accounts{}
-	}
+	k := sel.Key
 	var a accounts
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,12 +142,10 @@ func (g *Guard) refill(a *account) {
 	}
 	queued := g.cfg.Background(func(ctx context.Context) {
 		defer a.refilling.Store(false)
-		select {
-		case a.busy <- struct{}{}:
-		default:
+		if !a.busy.try() {
 			return // somebody waits for more already
 		}
-		defer func() { <-a.busy }()
+		defer a.busy.release()
 		a.refills.Add(1)
 		if err := g.reserve(ctx, a, fsm.Amount{}); err != nil {
 			a.dry.Store(true)

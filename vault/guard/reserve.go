@@ -14,12 +14,10 @@ func (g *Guard) fund(ctx context.Context, a *account, need fsm.Amount) error {
 	a.waitingBytes.Add(need.Bytes)
 	defer a.waitingOperations.Add(-need.Operations)
 	defer a.waitingBytes.Add(-need.Bytes)
-	select {
-	case a.busy <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := a.busy.take(ctx); err != nil {
+		return err
 	}
-	defer func() { <-a.busy }()
+	defer a.busy.release()
 	s := g.cfg.State()
 	if b := a.block.Load(); b != nil && g.ledger.usable(s, a, b) && b.has(need) {
 		return nil

@@ -1,8 +1,10 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -42,6 +44,8 @@ func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Com
 
 // recordUses reports the uses that are due. Those that it could not report stay for the next time.
 func (g *Guard) recordUses(ctx context.Context, due []fsm.UsedVersion, report func(context.Context, fsm.Command) error) error {
+	// In the state's order, an entry makes each node copy a few leaves of its tree, and not one for every key.
+	slices.SortFunc(due, func(a, b fsm.UsedVersion) int { return cmp.Compare(a.Key, b.Key) })
 	var failed error
 	for len(due) > 0 {
 		n := min(len(due), maxItems)
@@ -157,15 +161,13 @@ func (l *ledger) take(match func(*account) bool) []*account {
 	defer l.mu.Unlock()
 	var taken []*account
 	for _, a := range l.accounts {
-		select {
-		case a.busy <- struct{}{}:
-		default:
+		if !a.busy.try() {
 			continue
 		}
 		if match(a) {
 			taken = append(taken, a)
 		} else {
-			<-a.busy
+			a.busy.release()
 		}
 	}
 	return taken
@@ -175,7 +177,7 @@ func (l *ledger) take(match func(*account) bool) []*account {
 func (g *Guard) giveBack(ctx context.Context, taken []*account, report func(context.Context, fsm.Command) error) error {
 	defer func() {
 		for _, a := range taken {
-			<-a.busy
+			a.busy.release()
 		}
 	}()
 	var failed error

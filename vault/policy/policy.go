@@ -278,7 +278,7 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 		return "", fmt.Errorf("%w: token %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
 	case rec.RevokedAt != 0:
 		return "", fmt.Errorf("%w: serial %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
-	case p.ID != fsm.ActorOf(s.ClusterID(), rec.Role, rec.Name):
+	case !p.ID.Is(s.ClusterID(), rec.Role, rec.Name):
 		return "", fmt.Errorf("%w: serial %s was issued to somebody else", ErrUnauthenticated, p.Serial)
 	case s.Compromises().Stolen(p.Key) || rec.Token != nil && s.Compromises().Stolen(rec.Token.Terms.ClientKey):
 		return "", errStolen
