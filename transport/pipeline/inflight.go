@@ -85,7 +85,7 @@ func (f *inFlight) admit(ctx context.Context, what string, m Method) (context.Co
 	if end, bounded := ctx.Deadline(); !bounded || time.Until(end) > longest { // after the place was given, so a refused call leaves no timer
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, longest)
-		context.AfterFunc(ctx, cancel)
+		_ = cancel // the parent ends with the call, which stops the timer
 	}
 	return ctx, nil
 }

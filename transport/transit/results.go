@@ -4,7 +4,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
+	"sync"
 )
 
 // member is a name in a JSON object.
@@ -75,6 +77,9 @@ func (r *result) appendValue(b []byte) []byte {
 	if r.version != 0 {
 		b = append(strconv.AppendUint(append(b, versionPrefix...), uint64(r.version), 10), ':')
 	}
+	if len(r.value) >= leastBulk && r.member == ciphertextMember {
+		return append(appendPublicBase64(b, r.value), '"')
+	}
 	return append(r.encoding.AppendEncode(b, r.value), '"')
 }
 
@@ -86,6 +91,11 @@ func appendString(b []byte, s string) []byte {
 	return append(b, quoted...)
 }
 
+// maxPooledAnswer bounds a buffer that is kept for the next answer, in bytes. No client is charged for it meanwhile.
+const maxPooledAnswer = 256 << 10
+
+var answerBuffers = sync.Pool{New: func() any { return new([]byte) }} // sync.Pool has no type
+
 // write answers with the results as the data of an envelope that has the members after that one.
 func (rs results) write(w http.ResponseWriter, code int, envelope object) {
 	const around = 80                 // what a result takes beside its value
@@ -94,7 +104,8 @@ func (rs results) write(w http.ResponseWriter, code int, envelope object) {
 	for i := range rs.all {
 		size += std.EncodedLen(len(rs.all[i].value)) + around
 	}
-	b := append(make([]byte, 0, size), `{"auth":null,"data":`...)
+	pooled := answerBuffers.Get().(*[]byte)
+	b := append(slices.Grow((*pooled)[:0], size), `{"auth":null,"data":`...)
 	if rs.batch {
 		b = append(batchMember.begin(append(b, '{')), '[')
 		for i := range rs.all {
@@ -108,4 +119,9 @@ func (rs results) write(w http.ResponseWriter, code int, envelope object) {
 	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	writeHeader(w, code)
 	_, _ = w.Write(b) // a client that went away reads nothing
+	if cap(b) <= maxPooledAnswer {
+		clear(b) // it may hold a plaintext
+		*pooled = b
+		answerBuffers.Put(pooled)
+	}
 }
