@@ -13,7 +13,7 @@ const (
 	// leastGrowth is what the heap may grow by in any case, in bytes.
 	leastGrowth = 48 << 20
 	// A large heap may grow by leastPercent. Collecting sooner would take more of the processor than key operations do.
-	leastPercent, mostPercent = 50, 400
+	leastPercent, mostPercent = 30, 400
 )
 
 // Pace adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
+	"github.com/conclave-vault/conclave/cmd/internal/bootclock"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
@@ -165,7 +166,7 @@ func (n *node) openCluster(context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.BootClock = lease.BootTime()
+	cfg.BootClock = bootclock.New()
 	warnOfClockSource("/", n.log)
 	if n.cluster, err = cluster.New(cfg); err != nil {
 		return err
