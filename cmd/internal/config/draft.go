@@ -12,7 +12,7 @@ type Draft struct {
 	Node, Datacenter            string
 	Witness                     bool
 	DataDir, PINFile, BackupDir string
-	API, Cluster                Endpoint
+	API, Cluster, Gossip        Endpoint
 	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.
 	Module, Token string
 }

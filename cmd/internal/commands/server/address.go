@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 )
 
-const defaultAPIPort, defaultClusterPort = "7443", "7444"
+const defaultAPIPort, defaultClusterPort, defaultGossipPort = "7443", "7444", "7445"
 
 // networkFlags say where a new node listens.
 type networkFlags struct {
@@ -54,6 +54,16 @@ func (n networkFlags) endpoints() (api, cluster config.Endpoint, err error) {
 		err = cli.BadArgument("--api and --cluster are both "+api.Bind, "another port for one of them")
 	}
 	return api, cluster, err
+}
+
+// gossipBeside returns the default gossip endpoint. There is none if the user has chosen the ports, since the next one may be taken, or if
+// others reach the node at another address: gossip needs an IP address that carries UDP.
+func gossipBeside(cluster config.Endpoint) config.Endpoint {
+	host, port := splitAddress(cluster.Bind, "")
+	if port != defaultClusterPort || cluster.Advertise != "" || net.ParseIP(host) == nil {
+		return config.Endpoint{}
+	}
+	return config.Endpoint{Bind: net.JoinHostPort(host, defaultGossipPort)}
 }
 
 func splitAddress(address, defaultPort string) (host, port string) {

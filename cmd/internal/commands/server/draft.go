@@ -180,6 +180,9 @@ func (d *draftFlags) render() (text []byte, cfg config.Config, err error) {
 	if v.API, v.Cluster, err = d.network.endpoints(); err != nil {
 		return nil, cfg, err
 	}
+	if gossip := gossipBeside(v.Cluster); gossip != v.API {
+		v.Gossip = gossip
+	}
 	if err := d.fillPaths(&v); err != nil {
 		return nil, cfg, err
 	}

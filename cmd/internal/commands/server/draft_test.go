@@ -27,7 +27,8 @@ func TestDraftedSettings(t *testing.T) {
 		var d draftFlags
 		cmd := &cobra.Command{}
 		d.register(cmd)
-		must(t, cmd.ParseFlags(append([]string{"--config", file, "--node", "null", "--api", free.Addrs[0], "--cluster", free.Addrs[1]}, flags...)))
+		base := []string{"--config", file, "--node", "null", "--api", free.Addrs[0], "--cluster", free.Addrs[1]}
+		must(t, cmd.ParseFlags(append(base, flags...)))
 		return d.load(cmd)
 	}
 	for want, flags := range map[string][]string{
@@ -57,6 +58,17 @@ func TestDraftedSettings(t *testing.T) {
 	}
 	if _, err := load("--datacenter", "other"); err == nil || !strings.Contains(err.Error(), "no effect") {
 		t.Errorf("other flags for an existing file: %v", err)
+	}
+}
+
+func TestGossipComesWithTheDefaultPorts(t *testing.T) {
+	for network, want := range map[networkFlags]string{
+		{api: "::1"}: "[::1]:7445", {cluster: "127.0.0.1:9000"}: "", {api: "127.0.0.1", advertise: "localhost"}: "", {api: "localhost"}: "",
+	} {
+		d := draftFlags{values: config.Draft{Node: "n1"}, network: network}
+		if _, cfg, err := d.render(); err != nil || cfg.Gossip.Bind != want {
+			t.Errorf("%+v: %q (%v), want %q", network, cfg.Gossip.Bind, err, want)
+		}
 	}
 }
 
