@@ -107,19 +107,6 @@ func (all *Contexts) Remove(name string) error {
 	return nil
 }
 
-// SaveContext adds a context, makes it current, and returns its name. It never replaces one: a name that is taken gets -2, -3 and so on.
-// The files need not exist yet. The error is ErrNoHome if getenv names no directory for contexts.
-func SaveContext(getenv func(string) string, c Context) (name string, err error) {
-	err = UpdateContexts(getenv, func(all *Contexts) error {
-		for n, wanted := 2, c.Name; all.index(c.Name) >= 0; n++ {
-			c.Name = fmt.Sprintf("%s-%d", wanted, n)
-		}
-		all.Current = c.Name
-		return all.Put(c)
-	})
-	return c.Name, err
-}
-
 // contextsFile is empty if there is no home. A relative directory is ignored, or the working directory would choose the cluster.
 func contextsFile(getenv func(string) string) string {
 	for _, dir := range []string{getenv("XDG_CONFIG_HOME"), filepath.Join(getenv("HOME"), ".config")} {

@@ -14,21 +14,17 @@ import (
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
-func TestSaveContextReplacesNone(t *testing.T) {
+func TestWhereContextsAreStored(t *testing.T) {
 	env := map[string]string{"XDG_CONFIG_HOME": "relative"}
 	getenv := func(name string) string { return env[name] }
 	c := Context{Name: "prod", Addresses: []string{"127.0.0.1:7443"}, CACert: "ca.crt"}
-	if _, err := SaveContext(getenv, c); !errors.Is(err, ErrNoHome) {
+	put := func(all *Contexts) error { return all.Put(c) }
+	if err := UpdateContexts(getenv, put); !errors.Is(err, ErrNoHome) {
 		t.Fatalf("without a home: %v", err)
 	}
 	env["HOME"], env["XDG_CONFIG_HOME"] = t.TempDir(), t.TempDir()
-	for i, want := range []string{"prod", "prod-2", "prod-3"} {
-		if name, err := SaveContext(getenv, c); name != want || err != nil {
-			t.Fatalf("saved as %q (%v), want %q", name, err, want)
-		}
-		if all, err := LoadContexts(getenv); err != nil || all.Current != want || len(all.Items) != i+1 {
-			t.Fatalf("%+v, %v", all, err)
-		}
+	if err := UpdateContexts(getenv, put); err != nil {
+		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(env["XDG_CONFIG_HOME"], "conclave", "contexts.yaml")); err != nil {
 		t.Error(err)

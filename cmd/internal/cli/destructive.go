@@ -25,7 +25,7 @@ func Destructive(c *cobra.Command) bool {
 // announce names the cluster of a destructive command on stderr, once. It takes the client's own configuration, because a custodian's
 // identity may lead elsewhere than the flags do. It asks no node, so it cannot delay a command during an outage.
 func (e *Env) announce(cfg client.Config) {
-	if !e.unannounced.Swap(false) {
+	if e.announced == nil || e.announced.Swap(true) {
 		return
 	}
 	cluster := cmp.Or(ClusterOf(cfg.CACert), "of unknown id")

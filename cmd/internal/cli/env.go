@@ -45,8 +45,8 @@ type Env struct {
 	Ctx     context.Context // of that command: a prompt or an input ends with it
 	looks   *Look
 
-	selected    selection
-	unannounced atomic.Bool // the command is destructive, and has not named its cluster yet
+	selected  selection
+	announced *atomic.Bool // whether a destructive command has named its cluster; nil for other commands
 }
 
 // globals are the flags of every command.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -153,7 +154,9 @@ func (e *Env) frame(c *cobra.Command) {
 			return err
 		}
 		e.Protected = e.credentialFiles(cmd)
-		e.unannounced.Store(Destructive(cmd))
+		if Destructive(cmd) {
+			e.announced = new(atomic.Bool)
+		}
 		if err := cmp.Or(checkEmpty(cmd), checkPairs(cmd), e.checkOutput()); err != nil { // before anything is done in the cluster
 			return err
 		}
