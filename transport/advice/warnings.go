@@ -31,7 +31,7 @@ func trouble(text func(*vaultpb.NodeStatus) string, remedy string) func(*vaultpb
 var wordings = []wording{
 	{condition: "master-missing",
 		cluster: always("there is no master key yet, so no key can be created or used; custodians generate it with: " +
-			"conclave ceremony generate")},
+			"conclave ceremony host NAME… --threshold K, or: conclave ceremony generate")},
 	{condition: "node-sealed", cluster: func(s *vaultpb.StatusReply) []string {
 		return []string{"sealed: " + strings.Join(sealedNodes(s), ", ") +
 			"; no key can be used there until custodians run: conclave ceremony unseal"}

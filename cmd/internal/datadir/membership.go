@@ -15,7 +15,8 @@ import (
 )
 
 // ErrNoCluster: the data directory belongs to no cluster yet.
-var ErrNoCluster = errors.New("this node belongs to no cluster yet; on the cluster's first node run: conclave init --config FILE; on others set join.token_file")
+var ErrNoCluster = errors.New("this node belongs to no cluster yet; on the cluster's first node run: conclave init --config FILE; " +
+	"on others run conclave join, or set join.token_file")
 
 // ErrRestores is ErrNoCluster on a machine that is to bring one back. Who founded another one there would lose the way to the keys that custodians are opening.
 var ErrRestores error = restoring{}
