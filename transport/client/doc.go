@@ -31,7 +31,7 @@
 // Key operations that are under way at the same time share a stream, unless they have call options or metadata other than
 // WithRequestID. Batch sends many in one call. Both fall back to unary calls on a node of an older release.
 //
-// Signer and Decrypter give private keys of the cluster to whoever takes those of the standard library.
+// Signer and Decrypter give private keys of the cluster to code that takes those of the standard library.
 // EncryptFile, DecryptFile, RewrapFile, SignFile and VerifyFile take streams of any size.
 //
 // It links no server code. A Client starts goroutines that measure how far the nodes are, and those of its

@@ -32,7 +32,7 @@ type request struct {
 	Current  *vaultpb.Key // that key as the node shows it; nil: there is none, or the viewer may not see it
 	Again    string       // the page on which it is repeated; empty: none
 	Yours    bool         // the visitor has asked
-	Decides  bool         // he can approve it
+	Decides  bool         // the viewer can approve it
 }
 
 // About tells it from others of its action, in a list.
