@@ -71,7 +71,11 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 		if err != nil {
 			return err
 		}
-		last = Message(any(reply).(proto.Message).ProtoReflect())
+		message := any(reply).(proto.Message).ProtoReflect() // any: a type parameter allows no assertion
+		last = Message(message)
+		if total := message.Descriptor().Fields().ByName("total"); total != nil && total.HasPresence() && !message.Has(total) {
+			last = last.Without("total") // the node did not count, so 0 would be wrong
+		}
 		page, _ := last.Get("items").([]any)
 		got += len(page)
 		if err := list.add(page); err != nil {
