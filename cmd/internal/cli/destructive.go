@@ -32,7 +32,7 @@ func (e *Env) announce(cfg client.Config) {
 	if e.selected.name != "" {
 		cluster += " (context " + e.selected.name + ")"
 	}
-	e.Say("%s", Fit(e.Deps.Stderr, "target: cluster "+cluster+" at "+strings.Join(cfg.Addresses, ", ")))
+	e.sayWrapped("target: cluster " + cluster + " at " + strings.Join(cfg.Addresses, ", "))
 }
 
 // ClusterOf returns the id of the cluster that a CA certificate belongs to, or "" if it names none.

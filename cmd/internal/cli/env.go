@@ -278,6 +278,13 @@ func (e *Env) Say(format string, args ...any) {
 	_, _ = fmt.Fprintln(e.Deps.Stderr, quote.Printable(fmt.Sprintf(format, args...))) // stderr is where an error would go
 }
 
+// sayWrapped is Say for a message that may be wider than the terminal. Say writes one line, and replaces any line break in it.
+func (e *Env) sayWrapped(text string) {
+	for line := range strings.SplitSeq(Fit(e.Deps.Stderr, quote.Printable(text)), "\n") {
+		e.Say("%s", line)
+	}
+}
+
 // WithClient makes a command's RunE of a function that needs the cluster.
 func (e *Env) WithClient(run func(cmd *cobra.Command, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {

@@ -274,9 +274,7 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 	if what != "" {
 		text += what + ": "
 	}
-	for line := range strings.SplitSeq(Fit(e.Deps.Stderr, text+OneLine(err.Error())), "\n") {
-		e.Say("%s", line)
-	}
+	e.sayWrapped(text + OneLine(err.Error()))
 	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.Flags.Field == "" && e.Structured() {
 		_ = e.Print(Object{{"request", id}}) // it has been said
 	}

@@ -100,8 +100,8 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	grant := &vaultpb.Grant{Who: name, Actions: kmipActions, Path: site.folder}
 	_, err = c.ChangeGrants(cmd.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "KMIP client"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
-		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:\n  conclave grant %s %s %s",
-			site.dir, name, strings.Join(kmipActions, ","), site.folder)
+		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:", site.dir)
+		e.Say("  conclave grant %s %s %s", name, strings.Join(kmipActions, ","), site.folder)
 		return err
 	}
 	if o.product == "mongodb" {
