@@ -35,6 +35,7 @@ func TestARestoreIncludesTheIncrement(t *testing.T) {
 		}))
 		suspend("old")
 		w.create(first, "new", hsm.Ed25519)
+		w.createWallet(first, "hot", 1)
 		object, _, err := first.vault.Objects.Create(w.ctx(), w.admin, request(),
 			vault.NewObject{Folder: "kmip/db", Content: fsm.Content{Type: fsm.SymmetricKey, Bits: 256}})
 		w.must(err)
@@ -55,6 +56,16 @@ func TestARestoreIncludesTheIncrement(t *testing.T) {
 		if found := state.Objects("kmip/db", fsm.ObjectFilter{}, state.Time()); len(found) != 1 ||
 			!bytes.Equal(found[0].Object.Sealed, object.Object.Sealed) || state.Cluster().Hold.Holds(found[0]) {
 			t.Errorf("the objects are %+v", found)
+		}
+
+		r, err := recovery.OpenWallets(w.spare(), saved, nil)
+		w.must(err)
+		defer func() { w.must(r.Close()) }()
+		asked, err := r.RequestWallets([]fsm.KeyName{"hot"}, "test", filepath.Join(t.TempDir(), "request"))
+		w.must(err)
+		wallets, err := r.RecoverWallets(asked.Wallets, nil, w.answerFiles(asked), filepath.Join(t.TempDir(), "keys.json"))
+		if err != nil || wallets[0].Address != state.Wallets().Of("hot").Account.Address {
+			t.Errorf("a wallet that is newer than the backup: %v, %v", wallets, err)
 		}
 
 		another, _ := w.save(first)

@@ -40,7 +40,7 @@ func TestCustodiansRecoverWalletsFromABackup(t *testing.T) {
 		saved, _ := w.save(first)
 
 		cfg, out := w.spare(), filepath.Join(t.TempDir(), "keys.json")
-		r, err := recovery.Open(cfg, saved, nil, nil)
+		r, err := recovery.OpenWallets(cfg, saved, nil)
 		w.must(err)
 		defer func() { w.must(r.Close()) }()
 		names := []fsm.KeyName{"old", "new", "mistyped"}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/k256"
@@ -40,6 +41,15 @@ type addressKey struct {
 	Path       string `json:"path,omitempty"`
 	Address    string `json:"address"`
 	PrivateKey string `json:"private_key"`
+}
+
+// OpenWallets is Open for a recovery of wallets. It includes those that are only in the backup's increment.
+func OpenWallets(cfg config.Config, path string, tell Progress) (*Restoration, error) {
+	later, err := WithIncrement(path, nil)
+	if err != nil {
+		return nil, err
+	}
+	return Open(cfg, path, later, tell)
 }
 
 // RequestWallets writes a request that tells the custodians which wallets' keys are to be taken from the backup.

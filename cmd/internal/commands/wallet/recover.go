@@ -70,7 +70,7 @@ func (f recoverFlags) run(e *cli.Env, cmd *cobra.Command, file string, wallets [
 	if err != nil {
 		return err
 	}
-	r, err := recovery.Open(cfg, file, nil, narrate.To(cmd.ErrOrStderr()))
+	r, err := recovery.OpenWallets(cfg, file, narrate.To(cmd.ErrOrStderr()))
 	if errors.Is(err, backup.ErrBackup) {
 		return kind.New(kind.NotVerified, err.Error(), nil)
 	}
