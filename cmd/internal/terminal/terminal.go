@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-// maxAnswer bounds what is read as an answer; passphrases and PINs are far shorter.
-const maxAnswer = 1024
+// maxAnswer bounds what is read as an answer; the longest is a join token, which grows with the number of nodes.
+const maxAnswer = 16 << 10
 
 // ErrInterrupted: the user pressed Ctrl-C or Ctrl-D instead of giving what was waited for, or the program was told to end.
 var ErrInterrupted = errors.New("interrupted")
