@@ -273,7 +273,7 @@ var Rules = []Rule{
 		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen",
 		read: readRestarts, what: restarted},
 	{Name: "master-missing", Severity: Notice, Cluster: true, hold: time.Hour,
-		Why: "no key can be created or used", Next: "conclave ceremony generate",
+		Why: "no key can be created or used", Next: "conclave ceremony host",
 		read: func(f *Facts) { f.NoMaster = f.State.Cluster().MasterGeneration == 0 },
 		what: func(f Facts) string { return when(f.NoMaster, "there is no master key yet") }},
 	{Name: "master-rotation-unfinished", Severity: Notice, Cluster: true, hold: day,

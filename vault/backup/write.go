@@ -48,7 +48,7 @@ func (m Manifest) members() []string {
 
 var (
 	// ErrNoMaster: before the genesis there is nobody who could open a backup.
-	ErrNoMaster = errors.New("there is no master key yet, and so nobody could open a backup; custodians make it with: conclave ceremony generate")
+	ErrNoMaster = errors.New("there is no master key yet, and so nobody could open a backup; generate one with: conclave ceremony host")
 	// ErrLog: the lifecycle log that was given is not the state's.
 	ErrLog = errors.New("the lifecycle log on this node's disk is incomplete or does not match the state")
 )

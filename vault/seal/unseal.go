@@ -226,7 +226,7 @@ func (k *Keeper) openUnseal(s *fsm.State, d deliveredShare) (fsm.Master, fsm.Ros
 	roster, _ := s.Roster()
 	switch {
 	case !mastered:
-		return m, roster, fmt.Errorf("%w: there is no master key yet; custodians make it with: conclave ceremony generate", control.ErrCeremony)
+		return m, roster, fmt.Errorf("%w: there is no master key yet; generate one with: conclave ceremony host", control.ErrCeremony)
 	case !found || c.Purpose != fsm.PurposeUnseal:
 		return m, roster, fmt.Errorf("%w: there is no unseal ceremony %q", control.ErrCeremony, d.Ceremony)
 	case c.Phase == fsm.PhaseAborted:

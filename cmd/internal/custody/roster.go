@@ -269,7 +269,7 @@ func readStanding(ctx context.Context, t talk, holders ...*Holder) (standing, er
 		return standing{}, fmt.Errorf("reading the rosters: %w", err)
 	}
 	if len(reply.GetRosters()) == 0 || reply.GetMaster() == nil {
-		return standing{}, fmt.Errorf("%w: there is no master key yet; custodians generate it with: conclave ceremony generate", ErrCeremony)
+		return standing{}, fmt.Errorf("%w: there is no master key yet; generate one with: conclave ceremony host", ErrCeremony)
 	}
 	chain := each(reply.GetRosters(), rosters.Of)
 	s := standing{chain: chain, members: each(reply.GetMembers(), rosters.Node), master: reply.GetMaster()}

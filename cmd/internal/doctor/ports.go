@@ -298,7 +298,7 @@ func (c *checkup) overview(name string, s *vaultpb.StatusReply) Result {
 	case s.GetLeader() == "":
 		return warn(name, found, "without a leader nothing can be changed: "+s.GetLeaderless())
 	case s.GetRosterVersion() == 0:
-		return warn(name, found, "no key can be used before custodians generate the master key: conclave ceremony generate")
+		return warn(name, found, "no key can be used before custodians generate the master key: conclave ceremony host")
 	case len(sealed) > 0:
 		return warn(name, found, "no key can be used there until custodians unseal: conclave ceremony unseal")
 	}

@@ -409,7 +409,7 @@ groups:
         labels: {severity: notice}
         annotations:
           summary: "master-missing: no key can be created or used."
-          description: "Run conclave ceremony generate."
+          description: "Run conclave ceremony host."
 
       - alert: ConclaveRosterOutdated
         expr: max by (job) (conclave_alert{name="roster-outdated"}) == 1

@@ -60,7 +60,7 @@ func initTokenCommand() *cobra.Command {
 				return err
 			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: conclave init --config %s --out DIR\n"+
-				"on any other with: conclave server --config %s\n", cfg.HSM.PKCS11.Token, file, file)
+				"on any other with: conclave join --config %s\n", cfg.HSM.PKCS11.Token, file, file)
 			return nil
 		},
 	}
