@@ -49,7 +49,10 @@ var useTable = cli.Layout{
 func useOutcome(o cli.Object) any {
 	text := cli.TextOf(because("outcome")(o))
 	if count, _ := o.Get("count").(uint64); count > 1 {
-		return fmt.Sprintf("%d uses %s", count, text)
+		text = fmt.Sprintf("%d uses %s", count, text)
+	}
+	if missing, _ := o.Get("missing").(uint64); missing > 0 && o.Get("outcome") == "refused" {
+		text += fmt.Sprintf(" (%d earlier refusals on this node were only counted)", missing)
 	}
 	return text
 }
