@@ -231,7 +231,11 @@ func (i *Identity) CheckPin(clusterID string, chain []fsm.Roster) error {
 	if at := i.pinAt(clusterID); at >= 0 {
 		pin := i.pins[at]
 		if !pin.agreed(chain) && pin.lacks(chain) {
-			return fmt.Errorf("%w: the node shows %d versions, and %s has seen version %d of cluster %s with hash %x: it may be a machine that left the cluster, so call another node. If you know from people that the cluster was restored without an answer of yours, take a copy of your identity file from before version %[4]d",
+			return fmt.Errorf("%w: the node shows %d versions, and %s has seen version %d of cluster %s with hash %x: "+
+				"it may be a machine that left the cluster, so call another node. "+
+				"If you know from people that the cluster was restored without an answer of yours, "+
+				"answer its request now (conclave custodian answer); if that has expired, "+
+				"take a copy of your identity file from before version %[4]d",
 				ErrPin, len(chain), i.name, pin.Version, clusterID, pin.Newest)
 		}
 	}

@@ -94,8 +94,7 @@ func (v Invitation) check() error {
 func ParseInvitation(file []byte) (v Invitation, err error) {
 	block, err := textfile.One(file[:min(len(file), MaxInvitation)])
 	if err != nil || block.Type != invitationType || json.Unmarshal(block.Bytes, &v) != nil {
-		return v, fmt.Errorf("%w: it is not exactly one complete invitation; ask for the file that \"conclave ceremony "+
-			"invite\" made", ErrIdentity)
+		return v, fmt.Errorf("%w: it is not exactly one complete invitation; ask the administrator for your .invite file", ErrIdentity)
 	}
 	return v, v.check()
 }

@@ -164,8 +164,8 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 	}
 	if other := who.AgreedElsewhere(r.Roster().ClusterID, fsm.RosterHash(r.Begin.Roster)); other != "" && !r.Rehearsal && k.InsteadOf != string(other) {
 		if err := k.question("You have already signed for the cluster to continue on node %s. If both continue, two clusters use the same "+
-			"keys, and neither sees the other's revocations. Have the operators confirmed that node %s did not use your answer, and that the "+
-			"answers to that request are destroyed?", other, other); err != nil {
+			"keys, and neither sees the other's revocations. Have the operators confirmed that node %s did not use your answer or its "+
+			"cluster is permanently off, and that the answers to that request are destroyed?", other, other); err != nil {
 			return err
 		}
 	}

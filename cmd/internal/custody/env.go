@@ -94,7 +94,7 @@ func confirm(env Env) func(context.Context, string) error {
 type saidNo struct{}
 
 func (saidNo) Error() string {
-	return "you said no, and nothing was signed or given. Tell the others why: their screens do not show it"
+	return "you said no, so this step was not taken. Tell the others why: their screens do not show it"
 }
 func (saidNo) Unwrap() error { return ErrCeremony }
 
