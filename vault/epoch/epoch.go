@@ -250,7 +250,7 @@ func (r Request) Describe() string {
 	say("given up", "%s", given)
 	say("keys", "%s", keys)
 	if r.Generation != 0 {
-		say("your share", "is in your answer: delete it and its mail after the restore")
+		say("your share", "is in your answer. Delete the answer after the restore")
 	}
 	say("until", "%s. If it has not begun by then, your answer is worth nothing", r.Begin.Expires)
 	say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
