@@ -65,10 +65,10 @@ func (l Ledger) Uses(k Key) Uses {
 	return v
 }
 
-// HoldsReserve reports whether a node has a block of a limit that it may spend. It looks at every key that was used.
+// HoldsReserve reports whether a node has a block of a limit that it may spend. It looks at every key that has a block.
 func (l Ledger) HoldsReserve(node NodeID) bool {
 	holds := false
-	l.state.uses.Scan(func(_ KeyID, u *Use) bool {
+	l.state.uses.full.Scan(func(_ KeyID, u *Use) bool {
 		for _, b := range u.Limited.Blocks {
 			holds = holds || b.Node == node && l.ended(b) == 0
 		}

@@ -66,9 +66,10 @@ func TestSnapshotsHaveEveryFieldOfTheState(t *testing.T) {
 		return b.Bytes()
 	}
 	empty := written(newState())
+	trees := []reflect.Type{reflect.TypeFor[tombstones](), reflect.TypeFor[requests](), reflect.TypeFor[useTable]()}
 	for i := range reflect.TypeFor[State]().NumField() {
 		f := reflect.TypeFor[State]().Field(i)
-		if f.Type.Kind() == reflect.Interface || f.Type == reflect.TypeFor[tombstones]() || f.Type == reflect.TypeFor[requests]() || slices.Contains(derived, f.Name) {
+		if f.Type.Kind() == reflect.Interface || slices.Contains(trees, f.Type) || slices.Contains(derived, f.Name) {
 			continue // the trees: one that is missing in kinds is nil, and the first use of it panics
 		}
 		s := newState()

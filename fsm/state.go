@@ -40,7 +40,7 @@ type State struct {
 	perClass     sorted[string, int]     // derived: how many of keys are of which class
 	tainted      sorted[string, reports] // derived: by the hash of each material that is compromised
 	schedule     sortedDues              // derived: dates of keys and tokens
-	uses         sorted[KeyID, *Use]
+	uses         useTable
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound
 	objects      sorted[string, *Key]   // derived: the index of KMIP objects
 	ledger       useLedger
@@ -96,7 +96,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(6, func(s *State) *sorted[string, *Class] { return &s.classes }, func(c *Class) string { return c.Name }, (*restoration).restoreClass),
 		table(keyKind, func(s *State) *sorted[KeyName, *Key] { return &s.keys }, func(k *Key) KeyName { return k.Name }, (*restoration).restoreKey),
 		tombstoneTable,
-		table(8, func(s *State) *sorted[KeyID, *Use] { return &s.uses }, func(u *Use) KeyID { return u.Key }, (*restoration).restoreUse),
+		useRecords(8),
 		table(9, func(s *State) *sorted[uint64, *PendingBarrier] { return &s.barriers }, func(b *PendingBarrier) uint64 { return b.Index }, nil),
 		ordinaryRequests(10),
 		table(11, func(s *State) *sorted[requestKey, *request] { return &s.requests.urgent }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),

@@ -111,7 +111,7 @@ func (k *Key) bury(s *State) {
 			s.leftAvailable = s.applied
 		}
 		s.forgetWallet(k.Name)
-		s.uses.Delete(k.ID)
+		s.uses.delete(k.ID)
 		s.worn.Delete(k.ID)
 		s.names.Delete(k.ID) // the entry points into the old record, which must be freed
 	}

@@ -52,7 +52,7 @@ type useLapse struct {
 }
 
 // Record is the record of a key's uses, nil if there is none. It must not be modified.
-func (l Ledger) Record(id KeyID) *Use { u, _ := l.state.uses.Get(id); return u }
+func (l Ledger) Record(id KeyID) *Use { return l.state.uses.get(id) }
 
 // Since is since when uses are recorded; zero: not yet.
 func (l Ledger) Since() Time { return l.state.ledger.Since }
@@ -238,7 +238,7 @@ func (u Use) put(s *State, of KeyID) {
 	if s.FeatureLevel() >= 2 && len(u.Limited.Blocks) == 0 {
 		u.Limited.Blocks = nil // a snapshot does not always tell an empty list from none, and the digest would
 	}
-	s.uses.Set(of, &u)
+	s.uses.set(&u)
 	u.noteWear(s)
 }
 
@@ -287,7 +287,7 @@ func (l Ledger) walkWorn(yield func(Due) bool) {
 
 // HeldBlock is the block of a process, whether it may be spent or not.
 func (l Ledger) HeldBlock(id KeyID, v Version, node NodeID, boot string) (UseBlock, bool) {
-	u := l.Record(id)
+	u := l.state.uses.limiting(id)
 	if u == nil {
 		return UseBlock{}, false
 	}

@@ -1,0 +1,92 @@
+package fsm
+
+import "reflect"
+
+// useTable holds the records of the keys that were used or limited. Most of them only say when one version was last used and how often.
+// Such a record is kept as a briefUse, in a quarter of the memory and without a pointer for the garbage collector to follow.
+type useTable struct {
+	all sorted[KeyID, briefUse] // zero where the record is in full
+	// full has every record with a limit or a block. Each use of a key looks for those, so it helps that this tree is small.
+	full sorted[KeyID, *Use]
+}
+
+type briefUse struct {
+	lastUsed   Time
+	operations uint32 // a larger count makes the record a full one
+	version    Version
+}
+
+// expand writes the record into u, and reuses the room of its versions.
+func (b briefUse) expand(u *Use, of KeyID) *Use {
+	v := VersionUse{Version: b.version, LastUsed: b.lastUsed, Protected: UseAccount{Spent: Amount{Operations: uint64(b.operations)}}}
+	*u = Use{Key: of, Versions: append(u.Versions[:0], v)}
+	return u
+}
+
+// brief is zero if the record has anything that a briefUse would lose. That includes an empty list, which the digest tells from none.
+func (u *Use) brief() briefUse {
+	if len(u.Versions) != 1 {
+		return briefUse{}
+	}
+	v := &u.Versions[0]
+	b := briefUse{v.LastUsed, uint32(v.Protected.Spent.Operations), v.Version}
+	if !reflect.DeepEqual(u, b.expand(new(Use), u.Key)) {
+		return briefUse{}
+	}
+	return b
+}
+
+// get returns nil if the key has no record.
+func (t useTable) get(id KeyID) *Use {
+	if b, _ := t.all.Get(id); b != (briefUse{}) {
+		return b.expand(new(Use), id)
+	}
+	return t.limiting(id)
+}
+
+// limiting is a faster get, which may also return nil for a record that has neither a limit nor a block.
+func (t useTable) limiting(id KeyID) *Use {
+	u, _ := t.full.Get(id)
+	return u
+}
+
+func (t useTable) set(u *Use) (replaced bool) {
+	b := u.brief()
+	old, replaced := t.all.Set(u.Key, b)
+	if b == (briefUse{}) {
+		t.full.Set(u.Key, u)
+	} else if replaced && old == (briefUse{}) {
+		t.full.Delete(u.Key)
+	}
+	return replaced
+}
+
+func (t useTable) delete(id KeyID) {
+	t.all.Delete(id)
+	t.full.Delete(id)
+}
+
+// useRecords is the kind of State.uses. Its records are always in full.
+func useRecords(number byte) kind {
+	return kind{
+		number: number,
+		row:    reflect.TypeFor[Use](),
+		init:   func(s *State) { s.uses = useTable{newSorted[KeyID, briefUse](), newSorted[KeyID, *Use]()} },
+		copy:   func(from, to *State) { to.uses = useTable{from.uses.all.copy(), from.uses.full.copy()} },
+		scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
+			var row Use // nobody keeps a row, so one serves for all
+			s.uses.all.Scan(func(id KeyID, b briefUse) bool {
+				if b == (briefUse{}) {
+					return yield(s.uses.limiting(id))
+				}
+				return yield(b.expand(&row, id))
+			})
+		},
+		read: reading((*restoration).restoreUse, func(s *restoration, u *Use) error {
+			if s.state.uses.set(u) {
+				return invalid("it appears twice")
+			}
+			return nil
+		}),
+	}
+}
