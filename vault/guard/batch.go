@@ -40,10 +40,24 @@ type groupKey struct {
 type group struct {
 	groupKey
 	guard *Guard
-	req   Request // with the bytes of all its uses
+	req   Request // with the bytes and the count of all its uses
 	first verdict
 	used  error
-	items []int
+	items []span
+}
+
+// span is a run of items with one use each.
+type span struct{ first, count int }
+
+// add counts a use of an item into the group.
+func (in *group) add(item int, bytes uint64) {
+	in.req.Bytes += bytes
+	in.req.count++
+	if n := len(in.items) - 1; n >= 0 && in.items[n].first+in.items[n].count == item {
+		in.items[n].count++
+		return
+	}
+	in.items = append(in.items, span{item, 1})
 }
 
 // errApart: a grant now looks at each use by itself, so a decision about one says nothing of the others.
@@ -68,8 +82,7 @@ func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge,
 		}
 		b.groups, b.found[key] = append(b.groups, in), in
 	}
-	in.req.Bytes += req.Bytes
-	in.items = append(in.items, b.Item)
+	in.add(b.Item, req.Bytes)
 	if in != b.last {
 		b.Pause()
 	}
@@ -81,7 +94,7 @@ func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge,
 // visit to the cache. If it is not done, nothing has been charged or computed.
 func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(context.Context, Key, Selected) error) (done bool, _ error) {
 	first := b.last.first
-	if first.state != g.cfg.State() || first.req != req.question() || first.accounts.forgotten() || first.forwarded() {
+	if first.state != g.cfg.State() || !first.answers(req.question()) || first.accounts.forgotten() || first.forwarded() {
 		return false, nil
 	}
 	if b.key == nil {
@@ -102,8 +115,7 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 		return false, nil
 	}
 	if used == nil && b.last.groupKey == (groupKey{first.decision, c.limit, usage.Done}) {
-		b.last.req.Bytes += req.Bytes
-		b.last.items = append(b.last.items, b.Item)
+		b.last.add(b.Item, req.Bytes)
 		return true, nil
 	}
 	again := *req
@@ -127,11 +139,15 @@ func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	groups := b.groups
 	*b = Batch{}
 	for _, in := range groups {
-		if len(in.items) > 1 {
-			in.req.count = uint64(len(in.items))
+		if in.req.count == 1 { // a single use has no count
+			in.req.count = 0
 		}
 		if _, err := in.guard.release(ctx, in.req, in.first, charge{limit: in.limit}, in.used); err != nil {
-			withheld = append(withheld, in.items...)
+			for _, run := range in.items {
+				for i := range run.count {
+					withheld = append(withheld, run.first+i)
+				}
+			}
 		}
 	}
 	slices.Sort(withheld)

@@ -22,7 +22,7 @@ func cacheID(s Selected) id { return id{s.Key.ID, s.Version.Version, s.Version.G
 // entry is a working copy with its borrowers. The cache itself counts as one; the last to go releases.
 type entry struct {
 	key     Key
-	ready   chan struct{} // closed when key or err is set
+	ready   chan struct{} // made by the first who has to wait, and closed when key or err is set
 	err     error
 	holders int
 }
@@ -70,24 +70,26 @@ func (c *cache) get(ctx context.Context, i id, open func(context.Context) (Key, 
 	c.mu.Lock()
 	e, found := c.entries.Get(i)
 	if !found {
-		e = &entry{ready: make(chan struct{}), holders: 1}
+		e = &entry{holders: 1}
 		c.entries.Add(i, e)
 	}
 	e.holders++
-	opened := e.key != nil && e.err == nil
+	waits := found && e.key == nil && e.err == nil
+	if waits && e.ready == nil {
+		e.ready = make(chan struct{})
+	}
 	c.unlock()
 	if !found {
 		c.fill(ctx, i, e, open)
 	}
 	release := func() { c.mu.Lock(); c.drop(e); c.unlock() }
-	if opened { // the select would lock two channels
-		return e.key, release, nil
-	}
-	select {
-	case <-e.ready:
-	case <-ctx.Done():
-		release()
-		return nil, nil, ctx.Err()
+	if waits {
+		select {
+		case <-e.ready:
+		case <-ctx.Done():
+			release()
+			return nil, nil, ctx.Err()
+		}
 	}
 	if e.err != nil {
 		release()
@@ -111,7 +113,9 @@ func (c *cache) fill(ctx context.Context, i id, e *entry, open func(context.Cont
 		if err != nil {
 			c.remove(i, e)
 		}
-		close(e.ready)
+		if e.ready != nil {
+			close(e.ready)
+		}
 	}()
 	key, err = open(context.WithoutCancel(ctx))
 }

@@ -53,10 +53,25 @@ func newDecisions() decisions {
 	return decisions{seed: maphash.MakeSeed(), slots: make([]atomic.Pointer[decision], decisionSlots)}
 }
 
-// slot of a request. Callers choose key names, so the hash is seeded.
-func (d *decisions) slot(req Request) *atomic.Pointer[decision] {
+// find returns a decision that answers a question under a state, or else the slot for one. Callers choose key names, so the hash is seeded.
+func (d *decisions) find(s *fsm.State, req *Request) (*decision, *atomic.Pointer[decision]) {
 	h := maphash.String(d.seed, string(req.Name)) ^ bits.RotateLeft64(maphash.String(d.seed, req.Caller.Serial), 17) ^ bits.RotateLeft64(maphash.String(d.seed, string(req.Op)), 31)
-	return &d.slots[(h^uint64(req.Version)<<4)%decisionSlots]
+	own := &d.slots[(h^uint64(req.Version)<<4)%decisionSlots]
+	for _, slot := range [...]*atomic.Pointer[decision]{&d.slots[h%decisionSlots], own} { // the first is that of the primary version
+		if found := slot.Load(); found != nil && found.answers(*req) && found.holds(s) {
+			return found, nil
+		}
+	}
+	return nil, own
+}
+
+// answers reports whether the decision is about a question. One about the primary version is also about that version by its number,
+// which is how the second check asks.
+func (d *decision) answers(question Request) bool {
+	if question.Version == d.sel.Version.Version {
+		question.Version = d.req.Version
+	}
+	return d.req == question
 }
 
 // holds reports whether the decision is one for this state.
@@ -91,8 +106,8 @@ func refusedMode(s *fsm.State, req Request, err error) fsm.LeaseMode {
 // decided is decide, remembered. Without an error there is a decision.
 func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, error) {
 	question := req.question()
-	slot := g.decisions.slot(req)
-	if d := slot.Load(); d != nil && d.req == question && d.holds(s) {
+	d, slot := g.decisions.find(s, &question)
+	if d != nil {
 		if audit != nil {
 			audit(g, s, req)
 		}
@@ -102,7 +117,7 @@ func (g *Guard) decided(s *fsm.State, req Request) (verdict, fsm.LeaseMode, erro
 	if err != nil {
 		return verdict{}, refusedMode(s, req, err), err
 	}
-	d := &decision{
+	d = &decision{
 		req: question, sel: sel, class: s.Classes().Record(sel.Key.Class),
 		caller: policy.GroundsOf(s, req.Caller), cluster: s.ClusterID(), accounts: g.ledger.of(s, req.Op, sel), restriction: s.Barriers().LastRestriction(),
 	}

@@ -24,7 +24,8 @@ type Released struct {
 	// The request is kept in two parts, so that the many results of a stream share the large one.
 	question    *Request
 	particulars particulars
-	index       uint64 // of the state that gave the permission
+	version     fsm.Version // that made the result, where the question may be about whichever is primary
+	index       uint64      // of the state that gave the permission
 	rests       lease.Lease
 	at          time.Time
 }
@@ -41,7 +42,7 @@ func (g *Guard) leaves(ctx context.Context, req Request, v verdict) {
 		if in := req.Input; in != nil && req.Bytes > keptInput {
 			req.Input = &Input{Context: in.Context, approved: in.approved}
 		}
-		e.Leaves(Released{g, &v.req, req.particulars(), v.state.Applied(), v.rests, time.Now()})
+		e.Leaves(Released{g, &v.req, req.particulars(), req.Version, v.state.Applied(), v.rests, time.Now()})
 	}
 }
 
@@ -65,6 +66,7 @@ func (r *Released) Again() error {
 		return nil
 	}
 	req := r.question.with(r.particulars)
+	req.Version = r.version
 	v, err := g.check(req, lease.Lease.ValidSurely)
 	if err == nil {
 		err = req.outgrown(&v.sel)

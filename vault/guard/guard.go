@@ -137,11 +137,11 @@ type Request struct {
 // Input is what one call gives to a key. The steps and tries of the call share it, and with it one approval.
 type Input struct {
 	Data      []byte // that an approval is bound to; nil for a plaintext
-	Prehashed bool   // Data is a digest
 	Scheme    hsm.Scheme
 	Context   map[string]string
 	Bare      *[]byte     // the associated data of a ciphertext without a header; nil: it has one
 	To        fsm.Version // of a rewrap; 0: the primary one
+	Prehashed bool        // Data is a digest
 
 	approved bool
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -247,7 +248,7 @@ func (n *node) applyRaw(data []byte) fsm.Result {
 func (n *node) apply(c fsm.Command) {
 	n.t.Helper()
 	data, err := fsm.EncodeEntry(fsm.Entry{
-		Command: c, Actor: n.admin.ID, RequestID: fsm.RequestID(uuid.Must(uuid.NewV7()).String()),
+		Command: c, Actor: n.admin.ID, RequestID: fsm.RequestID(warrant.NewRequestID(time.Now())),
 	}.Stamped(fsm.TimeOf(time.Now())))
 	if err != nil {
 		n.t.Fatal(err)

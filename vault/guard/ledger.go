@@ -23,7 +23,8 @@ type tally struct {
 	last  atomic.Int64  // when, Unix milliseconds; 0: it was not
 	count atomic.Uint64 // uses that no report has told yet, where the class rotates by them
 	dead  atomic.Bool
-	idle  int // sweeps
+	idle  int32    // sweeps
+	told  fsm.Time // the last use that the state had when a sweep last looked
 }
 
 // note takes the time of a use, unless a later one is known.

@@ -62,9 +62,15 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var due []fsm.UsedVersion
+	stale := fsm.TimeOf(now.Add(-recordEvery))
 	for id, t := range l.tallies {
-		v, _ := s.Ledger().Record(id.key).Version(id.version)
-		if at := t.last.Load(); fsm.Time(at) <= v.LastUsed {
+		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.
+		at, count := t.last.Load(), t.count.Load()
+		if (at != 0 || count != 0) && t.told <= stale {
+			v, _ := s.Ledger().Record(id.key).Version(id.version)
+			t.told = v.LastUsed
+		}
+		if at != 0 && fsm.Time(at) <= t.told {
 			t.last.CompareAndSwap(at, 0) // the cluster knows, or has heard of a later one
 		}
 		if t.last.Load() == 0 && t.count.Load() == 0 {
@@ -75,7 +81,7 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 			continue
 		}
 		t.idle = 0
-		if now.Sub(v.LastUsed.Time()) >= recordEvery || t.count.Load() > rotateUses(s, id.key)/recordShare {
+		if t.told <= stale || (count > 0 && count > rotateUses(s, id.key)/recordShare) {
 			due = append(due, t.tell(id))
 		}
 	}
