@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"hash"
 )
 
 // bindingLabel separates the binding MAC from any other use of the bind key. A new layout gets a new label.
@@ -50,7 +51,14 @@ func BindingMAC(bindKey []byte, b Binding, blob []byte) []byte {
 
 // CheckBinding verifies the binding MAC of k in constant time. ErrWrappedKey.
 func CheckBinding(bindKey []byte, k WrappedKey) error {
-	if !hmac.Equal(BindingMAC(bindKey, k.Binding, k.Blob), k.MAC) {
+	return CheckBindingWith(hmac.New(sha256.New, bindKey), k)
+}
+
+// CheckBindingWith is CheckBinding for a caller that has a new or reset HMAC-SHA-256 with the bind key.
+func CheckBindingWith(h hash.Hash, k WrappedKey) error {
+	message := BindingMessage(k.Binding, k.Blob)
+	h.Write(message)
+	if !hmac.Equal(h.Sum(message[:0]), k.MAC) {
 		return fmt.Errorf("%w: its binding", ErrWrappedKey)
 	}
 	return nil

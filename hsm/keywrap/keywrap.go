@@ -55,6 +55,11 @@ func Unwrap(kek, blob []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: a wrapping key of %d bytes", ErrInput, len(kek))
 	}
+	return UnwrapWith(block, blob)
+}
+
+// UnwrapWith is Unwrap for a caller that has set up AES with the kek. ErrUnwrap.
+func UnwrapWith(block cipher.Block, blob []byte) ([]byte, error) {
 	if len(blob) < aes.BlockSize || len(blob)%semiblock != 0 || len(blob) > maxBlob {
 		return nil, ErrUnwrap
 	}

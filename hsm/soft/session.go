@@ -17,6 +17,7 @@ type session struct {
 	info               hsm.MasterInfo
 	region             *region
 	wrap, export, bind []byte // slots of the region
+	spare              spareUnwrapper
 }
 
 // sealedSession stands for "no master": it refuses everything.
@@ -70,22 +71,6 @@ func (s *session) wrapKey(b hsm.Binding, material []byte) (hsm.WrappedKey, error
 		return hsm.WrappedKey{}, fmt.Errorf("wrapping a key: %w", err)
 	}
 	return hsm.WrappedKey{Binding: b, Blob: blob, MAC: hsm.BindingMAC(s.bind, b, blob)}, nil
-}
-
-// unwrapKey checks everything that can be checked before the blob is touched, then unwraps it. The caller wipes the material, and
-// is counted in.
-func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
-	if err := s.info.Wraps(k); err != nil {
-		return nil, err
-	}
-	if err := hsm.CheckBinding(s.bind, k); err != nil {
-		return nil, err
-	}
-	material, err := keywrap.Unwrap(s.kek(k.Binding.Exportable), k.Blob)
-	if err != nil {
-		return nil, fmt.Errorf("%w: its blob cannot be unwrapped", hsm.ErrWrappedKey)
-	}
-	return material, nil
 }
 
 // erased runs what handles secrets, so that a build which can (Erases) erases what it leaves behind: copies of keys in registers and on the

@@ -136,6 +136,11 @@ func (c *Copy) Begin() error {
 func (c *Copy) End() {
 	c.session.mu.Lock()
 	c.active--
+	if !c.released && !c.session.closing { // nothing waits for this operation
+		c.session.active--
+		c.session.mu.Unlock()
+		return
+	}
 	unused := c.unused()
 	c.session.mu.Unlock()
 	if unused {
