@@ -66,8 +66,14 @@ func bareFromPB(b *vaultpb.Bare) *vault.Bare {
 	if b == nil {
 		return nil
 	}
+	if len(b.GetAssociatedData()) == 0 {
+		return unbound
+	}
 	return &vault.Bare{AssociatedData: b.GetAssociatedData()}
 }
+
+// unbound is shared by the bare ciphertexts without associated data, which saves each item of a batch an allocation.
+var unbound = &vault.Bare{}
 
 // Encrypt implements vaultpb.CryptoServer.
 func (s cryptoServer) Encrypt(ctx context.Context, r *vaultpb.EncryptRequest) (*vaultpb.EncryptReply, error) {

@@ -28,9 +28,9 @@ func (r *request) items() []*params {
 	}
 	switch given := r.values["batch_input"].(type) {
 	case plainItems:
-		r.batch = make([]*params, len(given))
+		r.batch = r.scratch.batch.take(len(given))
 		for i := range given {
-			r.batch[i] = &given[i]
+			r.batch = append(r.batch, &given[i])
 		}
 	case []any:
 		for _, item := range given[:min(len(given), maxBatch+1)] {
@@ -79,7 +79,7 @@ func (o operation[Q, R]) each(ctx context.Context, r *request) (results, error) 
 		one, err := o.answer(r.params, request, reply, err)
 		return results{all: []result{one}}, err
 	}
-	all, good := make([]result, 0, len(items)), 0
+	all, good := r.scratch.results.take(len(items)), 0
 	for rest := items; len(rest) > 0; rest = items[len(all):] {
 		part, requests, replies, err := o.send(ctx, r, rest)
 		for i := 0; i < len(part) && err == nil; i++ {

@@ -14,6 +14,9 @@ import (
 
 var std = base64.StdEncoding
 
+// unbound is shared by the requests that have neither a context nor associated data. It must not be modified.
+var unbound = &vaultpb.Bare{}
+
 // binding is what a ciphertext is tied to. Without a context it is bare, and the same bytes as Vault's. With one it is Conclave's own, so that grants see the context.
 func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 	if len(p.bytes("nonce")) > 0 {
@@ -23,6 +26,9 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 		p.refuse("the only padding_scheme is oaep")
 	}
 	bound, associated := p.bytes("context"), p.bytes("associated_data")
+	if len(bound)+len(associated) == 0 {
+		return nil, unbound
+	}
 	if len(bound) == 0 {
 		return nil, &vaultpb.Bare{AssociatedData: associated}
 	}

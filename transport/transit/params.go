@@ -33,7 +33,7 @@ func newParams(values map[string]any) *params {
 }
 
 // readParams takes those of a write from its body, and all others from the query.
-func readParams(r *http.Request) (*params, error) {
+func readParams(r *http.Request, room *scratch) (*params, error) {
 	values := map[string]any{}
 	if methodOf(r) != put {
 		for name, given := range r.URL.Query() {
@@ -47,7 +47,7 @@ func readParams(r *http.Request) (*params, error) {
 		return readForm(text)
 	}
 	// Nobody changes the body from here on, and a copy of a large one would cost as much as reading it.
-	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text))); ok && err == nil {
+	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text)), room); ok && err == nil {
 		return newParams(values), nil
 	}
 	body := json.NewDecoder(bytes.NewReader(text))
@@ -258,7 +258,7 @@ func (p *params) bytes(name string) []byte {
 	if text == "" {
 		return []byte{}
 	}
-	b, err := base64.StdEncoding.DecodeString(text)
+	b, err := decodeBase64(std, text)
 	if err != nil {
 		p.refuse("%s is not base64", name)
 	}
@@ -280,7 +280,7 @@ func (p *params) versioned(name string, encoding *base64.Encoding) (version uint
 	rest, prefixed := strings.CutPrefix(p.text(name), versionPrefix)
 	digits, text, cut := strings.Cut(rest, ":")
 	n, errVersion := strconv.ParseUint(digits, 10, 31)
-	b, errText := encoding.DecodeString(text)
+	b, errText := decodeBase64(encoding, text)
 	if n == 0 && name == "ciphertext" { // the first releases of Vault counted from 0, and could not sign
 		n = 1
 	}

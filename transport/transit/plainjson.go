@@ -41,12 +41,12 @@ type plainItems []params
 const maxPlainFields = 8
 
 // readPlain reads an object of the subset; false if the text is anything else.
-func readPlain(text string) (values map[string]any, ok bool) {
+func readPlain(text string, room *scratch) (values map[string]any, ok bool) {
 	s := scanner{text}
 	values = map[string]any{} // as encoding/json has an object
 	ok = s.object(func(name string) bool {
 		if name == "batch_input" {
-			items, ok := s.items()
+			items, ok := s.items(room)
 			values[name] = items
 			return ok
 		}
@@ -90,9 +90,9 @@ func (s *scanner) object(value func(name string) bool) bool {
 	return false
 }
 
-func (s *scanner) items() (plainItems, bool) {
+func (s *scanner) items(room *scratch) (plainItems, bool) {
 	expected := min(strings.Count(s.rest, "{"), maxBatch)
-	items, fields := make(plainItems, 0, expected), make([]field, 0, expected)
+	items, fields := room.items.take(expected), room.fields.take(expected)
 	for more := s.take('['); more && len(items) < maxBatch; more = s.take(',') {
 		from := len(fields)
 		whole := s.object(func(name string) bool {

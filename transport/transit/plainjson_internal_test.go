@@ -14,7 +14,7 @@ var plainBodies = []string{
 
 func TestUsualBodiesArePlain(t *testing.T) {
 	for _, body := range plainBodies {
-		if _, ok := readPlain(body); !ok {
+		if _, ok := readPlain(body, new(scratch)); !ok {
 			t.Errorf("%s is left to encoding/json", body)
 		}
 	}
@@ -27,7 +27,7 @@ func FuzzPlainJSON(f *testing.F) {
 		f.Add(body)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
-		got, ok := readPlain(body)
+		got, ok := readPlain(body, new(scratch))
 		if !ok {
 			return
 		}

@@ -77,10 +77,7 @@ func (r *result) appendValue(b []byte) []byte {
 	if r.version != 0 {
 		b = append(strconv.AppendUint(append(b, versionPrefix...), uint64(r.version), 10), ':')
 	}
-	if len(r.value) >= leastBulk && r.member == ciphertextMember {
-		return append(appendPublicBase64(b, r.value), '"')
-	}
-	return append(r.encoding.AppendEncode(b, r.value), '"')
+	return append(appendBase64(r.encoding, b, r.value), '"')
 }
 
 func appendString(b []byte, s string) []byte {

@@ -52,6 +52,7 @@ type request struct {
 	pattern   string         // of the route
 	mount     *vaultpb.Mount // nil: the mount has no record
 	batch     []*params      // see items
+	scratch   *scratch
 	namespace string
 	token     string // as it came; only ever sent back
 	code      int    // of the answer; 0: 200
@@ -255,7 +256,8 @@ func methodOf(r *http.Request) string {
 
 // ServeHTTP implements http.Handler.
 func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	q := &request{door: d, path: strings.TrimPrefix(r.URL.Path, Prefix), token: tokenOf(r)}
+	q := &request{door: d, path: strings.TrimPrefix(r.URL.Path, Prefix), token: tokenOf(r), scratch: newScratch()}
+	defer q.scratch.release()
 	if q.namespace = r.Header.Get("X-Vault-Namespace"); strings.Trim(q.namespace, "/") == "root" {
 		q.namespace = ""
 	}
@@ -287,7 +289,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var answer any
 	var err error
-	if q.params, err = readParams(r); err == nil {
+	if q.params, err = readParams(r, q.scratch); err == nil {
 		answer, err = q.answer(ctx, routes[i])
 	}
 	switch {

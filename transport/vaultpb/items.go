@@ -13,29 +13,42 @@ const MaxItems = 1000
 func NewItem(request proto.Message) *Item {
 	switch r := request.(type) {
 	case *SignRequest:
-		return &Item{Operation: &Item_Sign{r}}
+		return newItem(Item_Sign{r})
 	case *VerifyRequest:
-		return &Item{Operation: &Item_Verify{r}}
+		return newItem(Item_Verify{r})
 	case *MacRequest:
-		return &Item{Operation: &Item_Mac{r}}
+		return newItem(Item_Mac{r})
 	case *VerifyMacRequest:
-		return &Item{Operation: &Item_VerifyMac{r}}
+		return newItem(Item_VerifyMac{r})
 	case *EncryptRequest:
-		return &Item{Operation: &Item_Encrypt{r}}
+		return newItem(Item_Encrypt{r})
 	case *DecryptRequest:
-		return &Item{Operation: &Item_Decrypt{r}}
+		return newItem(Item_Decrypt{r})
 	case *GenerateDataKeyRequest:
-		return &Item{Operation: &Item_GenerateDataKey{r}}
+		return newItem(Item_GenerateDataKey{r})
 	case *RewrapRequest:
-		return &Item{Operation: &Item_Rewrap{r}}
+		return newItem(Item_Rewrap{r})
 	case *AgreeRequest:
-		return &Item{Operation: &Item_Agree{r}}
+		return newItem(Item_Agree{r})
 	case *EncapsulateRequest:
-		return &Item{Operation: &Item_Encapsulate{r}}
+		return newItem(Item_Encapsulate{r})
 	case *DecapsulateRequest:
-		return &Item{Operation: &Item_Decapsulate{r}}
+		return newItem(Item_Decapsulate{r})
 	}
 	return nil
+}
+
+// newItem allocates an item together with its operation. P constrains O.
+func newItem[O any, P interface {
+	*O
+	isItem_Operation
+}](operation O) *Item {
+	both := &struct {
+		item      Item
+		operation O
+	}{operation: operation}
+	both.item.Operation = P(&both.operation)
+	return &both.item
 }
 
 // Call returns the full name of the unary method that the item stands for, and its request. Both are zero if no operation is set.
@@ -69,35 +82,45 @@ func (x *Item) Call() (method string, request proto.Message) {
 
 // Answer returns the item's reply, given that of its unary method. It returns nil for a message that is no such reply.
 func (x *Item) Answer(reply proto.Message) *ItemReply {
-	var result isItemReply_Result
 	switch r := reply.(type) {
 	case *SignReply:
-		result = &ItemReply_Sign{r}
+		return newReply(x, ItemReply_Sign{r})
 	case *VerifyReply:
-		result = &ItemReply_Verify{r}
 		if x.GetVerifyMac() != nil {
-			result = &ItemReply_VerifyMac{r}
+			return newReply(x, ItemReply_VerifyMac{r})
 		}
+		return newReply(x, ItemReply_Verify{r})
 	case *MacReply:
-		result = &ItemReply_Mac{r}
+		return newReply(x, ItemReply_Mac{r})
 	case *EncryptReply:
-		result = &ItemReply_Encrypt{r}
+		return newReply(x, ItemReply_Encrypt{r})
 	case *DecryptReply:
-		result = &ItemReply_Decrypt{r}
+		return newReply(x, ItemReply_Decrypt{r})
 	case *GenerateDataKeyReply:
-		result = &ItemReply_GenerateDataKey{r}
+		return newReply(x, ItemReply_GenerateDataKey{r})
 	case *RewrapReply:
-		result = &ItemReply_Rewrap{r}
+		return newReply(x, ItemReply_Rewrap{r})
 	case *AgreeReply:
-		result = &ItemReply_Agree{r}
+		return newReply(x, ItemReply_Agree{r})
 	case *EncapsulateReply:
-		result = &ItemReply_Encapsulate{r}
+		return newReply(x, ItemReply_Encapsulate{r})
 	case *DecapsulateReply:
-		result = &ItemReply_Decapsulate{r}
-	default:
-		return nil
+		return newReply(x, ItemReply_Decapsulate{r})
 	}
-	return &ItemReply{Id: x.GetId(), Result: result}
+	return nil
+}
+
+// newReply allocates the reply to an item together with its result. P constrains R.
+func newReply[R any, P interface {
+	*R
+	isItemReply_Result
+}](to *Item, result R) *ItemReply {
+	both := &struct {
+		reply  ItemReply
+		result R
+	}{result: result}
+	both.reply.Id, both.reply.Result = to.GetId(), P(&both.result)
+	return &both.reply
 }
 
 // Reply returns what the item's unary method would have returned, or nil if the item failed.
