@@ -19,6 +19,16 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
+// unaryInterceptors joins the pipeline's own two where nothing stands between them, because gRPC's chain allocates for each call.
+func (s *Pipeline) unaryInterceptors() grpc.ServerOption {
+	if len(s.cfg.Unary) > 0 {
+		return grpc.ChainUnaryInterceptor(append(append([]grpc.UnaryServerInterceptor{address}, s.cfg.Unary...), s.unary)...)
+	}
+	return grpc.UnaryInterceptor(func(ctx context.Context, message any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		return address(ctx, message, info, func(ctx context.Context, message any) (any, error) { return s.unary(ctx, message, info, handle) })
+	})
+}
+
 // unary puts a gRPC call through the door. An error of package kind is a status with an ErrorInfo to gRPC.
 func (s *Pipeline) unary(ctx context.Context, message any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 	err = s.door.answer(ctx, received(ctx, info.FullMethod, subjectOf(message)), func(ctx context.Context) (err error) {
@@ -67,7 +77,7 @@ func (s *Pipeline) receive(ctx context.Context, m Method, message proto.Message)
 			err = s.door.known(who)
 		}
 	}
-	if err == nil && m.Cost != Items { // which have no dates
+	if err == nil && !m.undated {
 		err = checkDates(message)
 	}
 	if err != nil {
@@ -100,7 +110,8 @@ func checkDates(message any) error {
 	})
 }
 
-// checkAskedDates refuses a question with a date that is none; an early one does no harm there. Every use of a key comes by here, so it does not descend: questions have their dates at the top.
+// checkAskedDates refuses a question with a date that is none; an early one does no harm there.
+// It does not descend: questions have their dates at the top.
 func checkAskedDates(m protoreflect.Message) error {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {

@@ -33,7 +33,8 @@ type Method struct {
 	// program could take the agent's identity away.
 	Relayed bool
 
-	probe bool // a health check
+	undated bool // its request cannot hold a date
+	probe   bool // a health check
 	// identify is for a handler that authorizes nothing itself: the pipeline checks that the cluster knows the credential.
 	identify bool
 }

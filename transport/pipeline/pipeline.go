@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // Config of a Pipeline; every field is needed unless it says otherwise.
@@ -87,16 +88,21 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 			s.door.record.RefuseConnection("api", remote, purpose, err)
 		}
 	}
-	s.inFlight = newInFlight(cfg.Node, s.refusals, control.Known)
-	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, DefaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, control.Known)
+	var callers policy.Identified // each limit asks about every call
+	known := func(p policy.Principal) error { return callers.Identify(control.State(), p) }
+	s.inFlight = newInFlight(cfg.Node, s.refusals, known)
+	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, DefaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, known)
 	s.memory = newMemory(cfg.Node, cmp.Or(cfg.Memory, defaultMemory), control.Known)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.within = inside{s, make(map[string]insideMethod)}
 	api.Register(s.within, s.within)
 	for name := range s.within.methods {
-		if _, ok := api.Methods[name]; !ok {
+		m, ok := api.Methods[name]
+		if !ok {
 			panic("pipeline: the table of methods has no row for " + name)
 		}
+		m.undated = undated(name)
+		s.door.methods[name] = m
 	}
 	s.door.observer = newObserver(cfg, s.within, s.refusals)
 	return s
@@ -186,7 +192,7 @@ func (s *Pipeline) newGRPC(g greeter) *grpc.Server {
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout, Time: probeTime, Timeout: probeTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(address), grpc.ChainUnaryInterceptor(s.cfg.Unary...), grpc.ChainUnaryInterceptor(s.unary),
+		s.unaryInterceptors(),
 		grpc.ChainStreamInterceptor(s.cfg.Stream...), grpc.ChainStreamInterceptor(s.stream),
 		// Stop returns when no call runs any more: the token that calls use is closed after it.
 		grpc.WaitForHandlers(true),
