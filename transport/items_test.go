@@ -195,7 +195,7 @@ func TestABatchByREST(t *testing.T) {
 		t.Errorf("%d %v", code, answer)
 	}
 	code, _, answer = r.call(http.MethodPost, "/api/v1/batch", `{"items":[{"encrypt":{"name":"shop/aes"}}]}`)
-	if code != http.StatusBadRequest || !strings.Contains(fmt.Sprint(answer["error"]), "item 0: the request has no data") {
+	if code != http.StatusBadRequest || !strings.Contains(fmt.Sprint(answer["error"]), "item 0: the request has no plaintext") {
 		t.Errorf("without a plaintext: %d %v", code, answer)
 	}
 }

@@ -143,7 +143,7 @@ func TestRESTRefuses(t *testing.T) {
 		"a broken query":        {admin, "GET", "/api/v1/keys?prefix=%zz", "", 400, kind.InvalidArgument, "%zz"},
 		"a name of no kind":     {admin, "GET", "/api/v1/events?subject=payments/eu", "", 400, kind.InvalidArgument, "write key/payments/eu"},
 		"nothing to sign":       {admin, "POST", "/api/v1/keys/k:sign", "", 400, kind.InvalidArgument, "has no data"},
-		"nothing to encrypt":    {admin, "POST", "/api/v1/keys/k:encrypt", "{}", 400, kind.InvalidArgument, "has no data"},
+		"nothing to encrypt":    {admin, "POST", "/api/v1/keys/k:encrypt", "{}", 400, kind.InvalidArgument, "has no plaintext"},
 		"a limit of nothing":    {admin, "POST", "/api/v1/keys/k:limit", `{"limit": {"operations": "0"}}`, 400, kind.InvalidArgument, "set none"},
 		"an empty limit":        {admin, "POST", "/api/v1/keys/k:limit", "", 400, kind.InvalidArgument, "set none"},
 		"a date that is none":   {admin, "PATCH", "/api/v1/keys/k", `{"deactivate_at": "1970-01-01T00:00:00Z"}`, 400, kind.InvalidArgument, "deactivate_at is 1970"},

@@ -127,13 +127,14 @@ func (r route) read(into proto.Message, in runtime.Marshaler, req *http.Request,
 // before these fields became optional send nothing for an empty message.
 func checkData(request proto.Message) error {
 	var data []byte
+	field := "data"
 	switch r := request.(type) {
 	case *vaultpb.SignRequest:
 		data = r.Data
 	case *vaultpb.MacRequest:
 		data = r.Data
 	case *vaultpb.EncryptRequest:
-		data = r.Plaintext
+		data, field = r.Plaintext, "plaintext"
 	case *vaultpb.BatchRequest:
 		for i, item := range r.GetItems() {
 			if _, inner := item.Call(); checkData(inner) != nil {
@@ -145,7 +146,7 @@ func checkData(request proto.Message) error {
 		return nil
 	}
 	if data == nil {
-		return errors.New(`the request has no data; if you mean an empty message, send ""`)
+		return fmt.Errorf(`the request has no %s; if you mean an empty message, send ""`, field)
 	}
 	return nil
 }
