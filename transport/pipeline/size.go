@@ -65,7 +65,7 @@ func fieldsLeft(wire []byte, of protoreflect.MessageDescriptor, budget int) int 
 
 // readBody reads a request's JSON within both limits, and leaves it for the handler. Commas in texts are counted too, so there is room for those.
 func readBody(w http.ResponseWriter, r *http.Request) error {
-	read := body{bytes.NewBuffer(make([]byte, 0, max(0, min(r.ContentLength, maxBody))+bytes.MinRead))}
+	read := newBody(int(max(0, min(r.ContentLength, maxBody))) + bytes.MinRead)
 	if _, err := read.ReadFrom(http.MaxBytesReader(w, r.Body, maxBody)); err != nil {
 		return kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
@@ -75,12 +75,6 @@ func readBody(w http.ResponseWriter, r *http.Request) error {
 	r.Body = read
 	return nil
 }
-
-// body is a request's body in memory. A handler may take it without a copy, by Bytes.
-type body struct{ *bytes.Buffer }
-
-// Close implements io.Closer.
-func (body) Close() error { return nil }
 
 // bodyMemory is what an HTTP request takes while it is answered: its text, what that decodes to, and an answer of the same size.
 func bodyMemory(r *http.Request) int {

@@ -3,6 +3,7 @@ package transit
 import (
 	"encoding/base64"
 	"slices"
+	"unsafe"
 
 	vector "github.com/segmentio/asm/base64"
 )
@@ -19,6 +20,19 @@ func appendBase64(encoding *base64.Encoding, b, data []byte) []byte {
 	b = slices.Grow(b, size)[:from+size]
 	vector.StdEncoding.Encode(b[from:], data)
 	return b
+}
+
+// plaintextOf reads the plaintext of an item, or of the request itself. A large one of the request goes into reused memory.
+func (r *request) plaintextOf(p *params) []byte {
+	if p == r.params {
+		if text := p.text("plaintext"); len(text) >= leastBulk && len(text) <= maxPooledAnswer {
+			room := r.scratch.plaintext.take(std.DecodedLen(len(text)))
+			if n, err := vector.StdEncoding.Decode(room[:cap(room)], unsafe.Slice(unsafe.StringData(text), len(text))); err == nil {
+				return room[:n]
+			}
+		}
+	}
+	return p.needed("plaintext")
 }
 
 func decodeBase64(encoding *base64.Encoding, text string) ([]byte, error) {

@@ -54,7 +54,9 @@ func (r *request) items() []*params {
 type operation[Q, R proto.Message] struct {
 	// failed is the HTTP status of a batch in which an item fails.
 	failed int
-	call   func(context.Context, Q, ...grpc.CallOption) (R, error)
+	// decoded: ask puts no string of the body into the request, so nothing refers to the body after a successful call.
+	decoded bool
+	call    func(context.Context, Q, ...grpc.CallOption) (R, error)
 	// ask makes the call's request. It is not sent if that sets the parameters' error.
 	ask    func(*params) Q
 	answer func(*params, Q, R, error) (result, error)
@@ -76,6 +78,7 @@ func (o operation[Q, R]) each(ctx context.Context, r *request) (results, error) 
 			return results{}, r.err
 		}
 		reply, err := o.call(ctx, request)
+		r.scratch.settled = o.decoded && err == nil
 		one, err := o.answer(r.params, request, reply, err)
 		return results{all: []result{one}}, err
 	}

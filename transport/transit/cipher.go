@@ -69,9 +69,9 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 	}
 	key, made := r.key(), false
 	return operation[*vaultpb.EncryptRequest, *vaultpb.EncryptReply]{
-		failed: http.StatusBadRequest, call: r.crypto.Encrypt,
+		failed: http.StatusBadRequest, call: r.crypto.Encrypt, decoded: true,
 		ask: func(p *params) *vaultpb.EncryptRequest {
-			req := &vaultpb.EncryptRequest{Name: key, Plaintext: p.needed("plaintext"), Version: cmp.Or(p.number("key_version"), version)}
+			req := &vaultpb.EncryptRequest{Name: key, Plaintext: r.plaintextOf(p), Version: cmp.Or(p.number("key_version"), version)}
 			req.Context, req.Bare = p.binding()
 			return req
 		},
@@ -114,7 +114,7 @@ func sealed(version uint32, ciphertext []byte) result {
 func (r *request) decrypt(ctx context.Context) (any, error) {
 	key := r.key()
 	return operation[*vaultpb.DecryptRequest, *vaultpb.DecryptReply]{
-		failed: http.StatusBadRequest, call: r.crypto.Decrypt,
+		failed: http.StatusBadRequest, call: r.crypto.Decrypt, decoded: true,
 		ask: func(p *params) *vaultpb.DecryptRequest {
 			req := &vaultpb.DecryptRequest{Name: key}
 			req.Version, req.Ciphertext = p.versioned("ciphertext", std)

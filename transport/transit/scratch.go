@@ -1,13 +1,20 @@
 package transit
 
-import "sync"
+import (
+	"io"
+	"sync"
+)
 
-// scratch is the memory for the lists of one request's batch. It is reused, because it is a quarter of what a batch allocates.
+// scratch is the memory for one request's batch and plaintext. It is reused, because collecting it would cost more than the encryption.
 type scratch struct {
 	items   spare[params]
 	fields  spare[field]
 	batch   spare[*params]
 	results spare[result]
+
+	plaintext spare[byte]
+	// settled: the request was one encryption or decryption that succeeded at once, so no call still refers to its body or its plaintext.
+	settled bool
 }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }} // sync.Pool has no type
@@ -15,7 +22,14 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }} // sync.Pool 
 func newScratch() *scratch { return scratches.Get().(*scratch) }
 
 // release is called when the answer has been written. Nothing of the request stays reachable.
-func (s *scratch) release() {
+func (s *scratch) release(body io.Reader) {
+	if own, inNode := body.(interface{ Recycle() }); inNode && s.settled {
+		own.Recycle()
+		s.plaintext.release()
+	} else if len(s.plaintext) > 0 { // a device, or the agent's stream, may still read it
+		s.plaintext = nil
+	}
+	s.settled = false
 	s.items.release()
 	s.fields.release()
 	s.batch.release()

@@ -257,7 +257,7 @@ func methodOf(r *http.Request) string {
 // ServeHTTP implements http.Handler.
 func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := &request{door: d, path: strings.TrimPrefix(r.URL.Path, Prefix), token: tokenOf(r), scratch: newScratch()}
-	defer q.scratch.release()
+	defer q.scratch.release(r.Body)
 	if q.namespace = r.Header.Get("X-Vault-Namespace"); strings.Trim(q.namespace, "/") == "root" {
 		q.namespace = ""
 	}
