@@ -46,7 +46,7 @@ func readParams(r *http.Request, room *scratch) (*params, error) {
 	if err == nil && isForm(r, text) {
 		return readForm(text)
 	}
-	// Nobody changes the body from here on, and a copy of a large one would cost as much as reading it.
+	// The values share the body, which does not change before scratch.release. A copy of a large one would cost as much as reading it.
 	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text)), room); ok && err == nil {
 		return newParams(values), nil
 	}
