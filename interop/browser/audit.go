@@ -51,8 +51,21 @@ func (b *Browser) Findings() []string {
 	return slices.Concat(violations, overflow, b.walk(world))
 }
 
-// walk goes through the page by Tab.
-func (b *Browser) walk(world int) (findings []string) {
+// maxWalks bounds the attempts on a page that never stops changing.
+const maxWalks = 5
+
+// walk goes through the page by Tab. A page that updates itself can replace a control, or move it out of view before it is inspected.
+// So a walk that overlaps an update is repeated if it has findings.
+func (b *Browser) walk(world int) []string {
+	b.t.Helper()
+	for n := 1; ; n++ {
+		if findings, updated := b.walkOnce(world); len(findings) == 0 || !updated || n == maxWalks {
+			return findings
+		}
+	}
+}
+
+func (b *Browser) walkOnce(world int) (findings []string, updated bool) {
 	b.t.Helper()
 	var left int
 	b.must("listing the controls", b.eval(world, helper("beginWalk"), &left))
@@ -65,8 +78,12 @@ func (b *Browser) walk(world int) (findings []string) {
 			idle = 0
 		}
 	}
-	b.must("ending the walk", b.eval(world, helper("endWalk"), &findings))
-	return findings
+	var end struct {
+		Findings []string
+		Updated  bool
+	}
+	b.must("ending the walk", b.eval(world, helper("endWalk"), &end))
+	return end.Findings, end.Updated
 }
 
 // axe is the source of axe-core as Lighthouse holds it: a template literal of JavaScript.

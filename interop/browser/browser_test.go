@@ -248,6 +248,27 @@ func TestAuditFindsPlantedFaults(t *testing.T) {
 	contains(t, r.failures, "color-contrast")
 }
 
+func TestAuditOfAPageThatUpdatesItself(t *testing.T) {
+	url, ca, _ := site(t)
+	b := Start(t, Options{CACert: ca})
+	// The update comes between a press of Tab and the look at its result.
+	updateOnTab := func(path, update string, once bool) {
+		b.Open(url + path)
+		b.Eval(fmt.Sprintf(`addEventListener("keyup", () => { %s }, {once: %t})`, update, once), nil)
+	}
+	for name, update := range map[string]string{
+		"pushes the focus out of view": `document.querySelector("h1").after(document.querySelector(".tall"))`,
+		"replaces a control":           `const old = document.querySelector("button"); old.replaceWith(old.cloneNode(true))`,
+	} {
+		updateOnTab("/", update, true)
+		if findings := b.Findings(); len(findings) > 0 {
+			t.Errorf("an update that %s counts as a fault: %v", name, findings)
+		}
+	}
+	updateOnTab("/faults", `document.querySelector("h1").textContent = "Test"`, false)
+	contains(t, strings.Join(b.Findings(), "\n"), "focus-outline", "tab-reach")
+}
+
 func TestFaultsOfPagesFailTheTest(t *testing.T) {
 	url, ca, _ := site(t)
 	r := &recorder{}

@@ -77,6 +77,8 @@ function focusTop() {
 function beginWalk() {
   const controls = all("a[href], button, summary, input, select, textarea, [role=button], [role=link], [tabindex]:not([tabindex^='-'])");
   globalThis.walk = {left: new Set(controls.filter(usable)), findings: [], focus: document.activeElement, x: scrollX, y: scrollY};
+  walk.observer = new MutationObserver(() => { walk.updated = true; });
+  walk.observer.observe(document, {childList: true, characterData: true, subtree: true});
   focusTop();
   return walk.left.size;
 }
@@ -95,9 +97,11 @@ function step() {
   return walk.left.size;
 }
 
-// endWalk puts focus and scrolling back, and returns the findings.
+// endWalk puts focus and scrolling back, and returns the findings and whether the page's content changed during the walk.
 function endWalk() {
+  walk.observer.disconnect();
   if (walk.focus === document.body) focusTop(); else walk.focus.focus();
   scrollTo({left: walk.x, top: walk.y, behavior: "instant"});
-  return [...walk.findings, ...[...walk.left].map(e => "tab-reach: Tab does not reach: " + describe(e))];
+  const missed = [...walk.left].map(e => "tab-reach: Tab does not reach: " + describe(e));
+  return {findings: [...walk.findings, ...missed], updated: walk.updated};
 }
