@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"reflect"
+	"unique"
 
 	"github.com/tidwall/btree"
 )
@@ -20,24 +21,22 @@ type requestTable interface {
 
 // packedRequest is a request in less than half of the memory. After a bulk import there is one for every key.
 type packedRequest struct {
-	actor   Actor // shared with its other requests
+	actor   unique.Handle[Actor]
 	keyID   KeyID
 	rest    *request // the remaining fields; nil if all are zero
 	index   uint64
 	hash    [32]byte
-	id      [requestIDLength]byte
+	id      binaryUUID
 	version Version
 }
 
 func packedKey(key requestKey) *packedRequest {
-	p := &packedRequest{actor: key.actor()}
-	copy(p.id[:], key)
-	return p
+	return &packedRequest{actor: unique.Make(key.actor()), id: packUUID(string(key.id()))}
 }
 
 func (r request) pack() *packedRequest {
 	p := packedKey(r.Key)
-	p.actor, p.hash = shared(p.actor), r.Hash
+	p.hash = r.Hash
 	p.keyID, p.index, p.version = r.Result.KeyID, r.Result.Index, r.Result.Version
 	r.Key, r.Hash, r.Result.KeyID, r.Result.Index, r.Result.Version = "", [32]byte{}, "", 0, 0
 	if r != (request{}) {
@@ -49,7 +48,7 @@ func (r request) pack() *packedRequest {
 
 func (p *packedRequest) unpack() request {
 	r, _ := deref(p.rest, p.rest != nil)
-	r.Key, r.Hash = newRequestKey(RequestID(p.id[:]), p.actor), p.hash
+	r.Key, r.Hash = newRequestKey(RequestID(p.id.String()), p.actor.Value()), p.hash
 	r.Result.KeyID, r.Result.Index, r.Result.Version = p.keyID, p.index, p.version
 	return r
 }
@@ -57,7 +56,7 @@ func (p *packedRequest) unpack() request {
 // before is the order of the keys, which snapshots and the digest depend on.
 func (p *packedRequest) before(o *packedRequest) bool {
 	order := bytes.Compare(p.id[:], o.id[:])
-	return order < 0 || (order == 0 && p.actor < o.actor)
+	return order < 0 || (order == 0 && p.actor.Value() < o.actor.Value())
 }
 
 type packedRequests struct{ tree *btree.BTreeG[*packedRequest] }
@@ -70,7 +69,7 @@ func (t packedRequests) Len() int           { return t.tree.Len() }
 func (t packedRequests) copy() requestTable { return packedRequests{t.tree.Copy()} }
 
 func (t packedRequests) get(key requestKey) (request, bool) {
-	if len(key) < requestIDLength { // State.Remembers takes ids that nobody has checked
+	if len(key) < requestIDLength || !isUUID(string(key.id())) { // State.Remembers takes ids that nobody has checked
 		return request{}, false
 	}
 	p, found := t.tree.Get(packedKey(key))
@@ -90,11 +89,11 @@ func (t packedRequests) popBefore(horizon Time) (Actor, bool) {
 	if !found {
 		return "", false
 	}
-	if at, _ := uuidTime(string(p.id[:])); !at.Before(horizon) {
+	if at, _ := uuidTime(p.id.String()); !at.Before(horizon) {
 		return "", false
 	}
 	t.tree.Delete(p)
-	return p.actor, true
+	return p.actor.Value(), true
 }
 
 func (t packedRequests) scan(yield func(request) bool) {

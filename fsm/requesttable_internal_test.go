@@ -13,7 +13,7 @@ func TestPackedRequestsKeepTheirFieldsAndOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		packed, model := newRequestTable(), map[requestKey]request{}
 		for _, r := range rapid.SliceOf(rapid.Make[request]()).Draw(t, "requests") {
-			r.Key = requestKey(strings.Repeat("0", requestIDLength-1) + rapid.StringMatching("[ab]{1,3}").Draw(t, "key"))
+			r.Key = requestKey(rapid.StringMatching("[9a]1234567-89ab-7cde-8f01-23456789abc[0f][ab]{0,2}").Draw(t, "key"))
 			if rapid.Bool().Draw(t, "usual") {
 				r.Urgent, r.Result = 0, Result{Index: r.Result.Index, KeyID: r.Result.KeyID, Version: r.Result.Version}
 			}
@@ -27,8 +27,12 @@ func TestPackedRequestsKeepTheirFieldsAndOrder(t *testing.T) {
 		if got := slices.Collect(packed.scan); !slices.Equal(got, want) {
 			t.Fatalf("got %+v, want %+v", got, want)
 		}
-		if _, found := packed.get("0"); found {
-			t.Fatal("a key without a whole id was found")
+		for key := range model {
+			for _, other := range []requestKey{key[:1], "x" + key[1:], key[:11] + "AB" + key[13:]} {
+				if _, found := packed.get(other); found {
+					t.Fatalf("%q was found, which has no canonical id", other)
+				}
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/hex"
 	"strconv"
 )
 
@@ -18,6 +19,20 @@ func isUUID(s string) bool {
 		return false
 	}
 	return isLowerHex(s[0:8]) && isLowerHex(s[9:13]) && isLowerHex(s[14:18]) && isLowerHex(s[19:23]) && isLowerHex(s[24:])
+}
+
+// binaryUUID sorts as its canonical text does.
+type binaryUUID [16]byte
+
+// packUUID takes a text that isUUID accepts.
+func packUUID(s string) (id binaryUUID) {
+	must(hex.Decode(id[:], []byte(s[0:8]+s[9:13]+s[14:18]+s[19:23]+s[24:])))
+	return id
+}
+
+func (id binaryUUID) String() string {
+	s := hex.EncodeToString(id[:])
+	return s[0:8] + "-" + s[8:12] + "-" + s[12:16] + "-" + s[16:20] + "-" + s[20:]
 }
 
 // Second is the one in which the request was made, by its client's clock; zero if the id is no UUIDv7. A certificate that was asked for counts from there: X.509 has no
