@@ -127,9 +127,9 @@ func (x *execution) hold(subject, why string) {
 		next.Lacking = append(slices.Clone(next.Lacking), subject)
 	}
 	var held []Key
-	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+	x.state.scanKeys(func(_ KeyName, k *Key) bool {
 		if subject == keySubject(k.Name) || subject == classSubject(k.Class) || slices.ContainsFunc(k.Users(), func(user string) bool { return subject == vouchedBy(user) }) {
-			held = append(held, *k)
+			held = append(held, *x.state.KeyRecord(k.Name))
 		}
 		return true
 	})

@@ -165,10 +165,10 @@ func (cs Classes) Count(class string) int {
 	return n
 }
 
-// keys walks the keys of a class. It costs a look at the whole catalog, which a change of a class may.
+// keys is scanKeys for the keys of a class. It costs a look at the whole catalog, which a change of a class may.
 func (cs Classes) keys(class string, yield func(*Key) bool) {
 	if cs.Count(class) > 0 {
-		cs.state.keys.Scan(func(_ KeyName, k *Key) bool { return k.Class != class || yield(k) })
+		cs.state.scanKeys(func(_ KeyName, k *Key) bool { return k.Class != class || yield(k) })
 	}
 }
 

@@ -54,8 +54,9 @@ func (s *State) summedRecords(visit func(sum recordSum, framed func() []byte)) {
 		}
 		sums := make([]recordSum, 0, s.keys.Len()) // copied, so that a slow writer does not hold the digest's lock
 		s.parts.each(s, func(part *[32]byte) { sums = append(sums, recordSum(part[:])) })
+		var room Key
 		for i, key := range s.keys.Values() {
-			visit(sums[i], func() []byte { return f.of(keyKind, key) })
+			visit(sums[i], func() []byte { return f.of(keyKind, key.unpack(&room)) })
 		}
 	}
 }

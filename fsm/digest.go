@@ -44,7 +44,7 @@ type keyParts struct {
 }
 
 type keyPart struct {
-	key  *Key
+	key  *storedKey
 	part [32]byte
 }
 
@@ -54,14 +54,15 @@ func (p *keyParts) each(s *State, yield func(*[32]byte)) {
 	defer p.mu.Unlock()
 	old, fresh := p.all, make([]keyPart, 0, s.keys.Len())
 	var f frame
-	s.keys.Scan(func(name KeyName, k *Key) bool {
-		for len(old) > 0 && old[0].key.Name < name {
+	var room Key
+	s.keys.Scan(func(name KeyName, k *storedKey) bool {
+		for len(old) > 0 && old[0].key.name < name {
 			old = old[1:]
 		}
 		if len(old) > 0 && old[0].key == k {
 			fresh = append(fresh, old[0])
 		} else {
-			fresh = append(fresh, keyPart{k, sha256.Sum256(f.of(keyKind, k))})
+			fresh = append(fresh, keyPart{k, sha256.Sum256(f.of(keyKind, k.unpack(&room)))})
 		}
 		yield(&fresh[len(fresh)-1].part)
 		return true

@@ -232,9 +232,9 @@ func (c BeginEpoch) keepOneNode(x *execution) {
 // destroyNothing takes the date from every destruction that was ordered before the epoch.
 func (c BeginEpoch) destroyNothing(x *execution) {
 	var ordered []*Key
-	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+	x.state.scanKeys(func(_ KeyName, k *Key) bool {
 		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.State == StateDestroyScheduled }) {
-			ordered = append(ordered, k)
+			ordered = append(ordered, x.state.KeyRecord(k.Name))
 		}
 		return true
 	})
@@ -246,9 +246,9 @@ func (c BeginEpoch) destroyNothing(x *execution) {
 // endNothing holds the keys whose end has come since the state was saved. Somebody may have put it off, and a wallet that was deactivated never signs again.
 func (c BeginEpoch) endNothing(x *execution) {
 	var ending []Key
-	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+	x.state.scanKeys(func(_ KeyName, k *Key) bool {
 		if end := x.state.Schedule().finalEnd(k); !end.IsZero() && !end.After(x.state.now) {
-			ending = append(ending, *k)
+			ending = append(ending, *x.state.KeyRecord(k.Name))
 		}
 		return true
 	})
@@ -313,7 +313,7 @@ func (k *Key) heldByName() bool { return k.HeldAt > k.ReleasedAt && !k.Name.Own(
 
 // firstHeldByName is the name of such a key; empty: there is none.
 func (s *State) firstHeldByName() (name KeyName) {
-	s.keys.Scan(func(_ KeyName, k *Key) bool {
+	s.scanKeys(func(_ KeyName, k *Key) bool {
 		if k.heldByName() {
 			name = k.Name
 		}
@@ -347,7 +347,7 @@ func (c ReleaseKeys) concerns(s *State, r *Resource) {
 func (c ReleaseKeys) basis(s *State) any {
 	sum, chosen := sha256.New(), Selector{Class: c.Class, Label: c.Label}
 	if chosen != (Selector{}) {
-		s.keys.Scan(func(_ KeyName, k *Key) bool {
+		s.scanKeys(func(_ KeyName, k *Key) bool {
 			if chosen.Chooses(k) && s.cluster.Hold.Holds(k) {
 				sum.Write([]byte(k.ID))
 			}

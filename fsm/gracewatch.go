@@ -158,7 +158,7 @@ func (gs Graces) former(prefix string) (names []string) {
 
 // anyKey reports whether a covered key matches whose name begins with prefix.
 func (w *graceWatch) anyKey(prefix string, match func(*Key) bool) (found bool) {
-	w.before.keys.Ascend(KeyName(prefix), func(name KeyName, k *Key) bool {
+	w.before.scanKeysFrom(KeyName(prefix), func(name KeyName, k *Key) bool {
 		found = match(k) && w.hasKey(k)
 		return !found && strings.HasPrefix(string(name), prefix)
 	})

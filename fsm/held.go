@@ -4,7 +4,7 @@ package fsm
 // when keys are released by name, class or label, so its presence does not answer the question.
 func (s *State) HeldSince() (since Time) {
 	if hold := s.cluster.Hold; hold != nil {
-		s.keys.Scan(func(_ KeyName, k *Key) bool {
+		s.scanKeys(func(_ KeyName, k *Key) bool {
 			if hold.Holds(k) && !k.Destroyed() {
 				since = hold.Since
 			}

@@ -5,8 +5,8 @@ import "testing"
 func TestHeldSinceEndsWithTheLastHeldKey(t *testing.T) {
 	const since = Time(2000)
 	s := New().State().copy()
-	s.keys.Set("old", &Key{Name: "old", Class: "standard", CreatedAt: since - 1, Versions: []KeyVersion{{State: StateActive}}})
-	s.keys.Set("new", &Key{Name: "new", Class: "high", CreatedAt: since + 1, Versions: []KeyVersion{{State: StateActive}}})
+	s.setKey(Key{Name: "old", Class: "standard", CreatedAt: since - 1, Versions: []KeyVersion{{State: StateActive}}})
+	s.setKey(Key{Name: "new", Class: "high", CreatedAt: since + 1, Versions: []KeyVersion{{State: StateActive}}})
 	for name, c := range map[string]struct {
 		hold *Hold
 		want Time

@@ -13,7 +13,7 @@ import (
 // copy-on-write trie. A place that the table gives is looked at, so whatever is in the table, another key is never found.
 type keyIndex struct {
 	places *placeTable
-	root   *block[block[block[block[block[Key]]]]]
+	root   *block[block[block[block[block[storedKey]]]]]
 	n      uint32 // how many places are taken
 	edit   *edit
 	adds   bool // of the machine's working state; keys that a Preview makes are in its tree only
@@ -47,12 +47,12 @@ func (x *keyIndex) copy() *keyIndex {
 }
 
 // get is nil also if the key is in the tree only.
-func (x *keyIndex) get(name KeyName) *Key {
+func (x *keyIndex) get(name KeyName) *storedKey {
 	_, k := x.find(name)
 	return k
 }
 
-func (x *keyIndex) find(name KeyName) (place uint32, k *Key) {
+func (x *keyIndex) find(name KeyName) (place uint32, k *storedKey) {
 	slots, tag := *x.places.slots.Load(), x.places.tag(name)
 	for i := tag; ; i++ {
 		s := slot(slots[i&uint64(len(slots)-1)].Load())
@@ -60,26 +60,26 @@ func (x *keyIndex) find(name KeyName) (place uint32, k *Key) {
 			return 0, nil
 		}
 		if place := s.place(); s.tag() == tag && place < x.n {
-			if k := x.at(place); k != nil && k.Name == name {
+			if k := x.at(place); k != nil && k.name == name {
 				return place, k
 			}
 		}
 	}
 }
 
-func (x *keyIndex) at(place uint32) *Key {
+func (x *keyIndex) at(place uint32) *storedKey {
 	return x.root.at[way(place, 4)].at[way(place, 3)].at[way(place, 2)].at[way(place, 1)].at[way(place, 0)]
 }
 
 // set stores a key, whether the tree had one of its name or not.
-func (x *keyIndex) set(k *Key) {
-	place, old := x.find(k.Name)
+func (x *keyIndex) set(k *storedKey) {
+	place, old := x.find(k.name)
 	if old == nil {
 		if !x.adds || x.n == maxPlaces {
 			return
 		}
 		place = x.n
-		x.places.add(k.Name, place)
+		x.places.add(k.name, place)
 		x.n++
 	}
 	x.put(place, k)
@@ -91,7 +91,7 @@ func (x *keyIndex) delete(name KeyName) {
 	}
 }
 
-func (x *keyIndex) put(place uint32, k *Key) {
+func (x *keyIndex) put(place uint32, k *storedKey) {
 	a := own(&x.root, x.edit)
 	b := own(&a.at[way(place, 4)], x.edit)
 	c := own(&b.at[way(place, 3)], x.edit)

@@ -24,22 +24,22 @@ func TestKeyIndex(t *testing.T) {
 				x := newKeyIndex()
 				full := x.places.tag
 				x.places.tag = func(name KeyName) uint64 { return full(name) & mask }
-				indexes, models := []*keyIndex{x}, []map[KeyName]*Key{{}}
+				indexes, models := []*keyIndex{x}, []map[KeyName]*storedKey{{}}
 				for range rapid.IntRange(1, 300).Draw(t, "steps") {
 					i := rapid.IntRange(0, len(indexes)-1).Draw(t, "of")
 					if len(indexes) < 8 && rapid.IntRange(0, 9).Draw(t, "what") == 0 {
 						indexes, models = append(indexes, indexes[i].copy()), append(models, maps.Clone(models[i]))
 						continue
 					}
-					k := &Key{Name: keyNumber(rapid.IntRange(0, 99).Draw(t, "name"))}
+					k := &storedKey{name: keyNumber(rapid.IntRange(0, 99).Draw(t, "name"))}
 					if rapid.IntRange(0, 4).Draw(t, "gone") == 0 {
-						indexes[i].delete(k.Name)
-						delete(models[i], k.Name)
+						indexes[i].delete(k.name)
+						delete(models[i], k.name)
 						continue
 					}
 					indexes[i].set(k)
-					if i == 0 || models[i][k.Name] != nil {
-						models[i][k.Name] = k
+					if i == 0 || models[i][k.name] != nil {
+						models[i][k.name] = k
 					}
 				}
 				for i, x := range indexes {
@@ -59,25 +59,25 @@ func TestKeyIndexGrowsBesideReaders(t *testing.T) {
 	const batches, size = 50, 400
 	x := newKeyIndex()
 	var readers sync.WaitGroup
-	keys := make([]*Key, 0, batches*size)
+	keys := make([]*storedKey, 0, batches*size)
 	for range batches {
 		for range size {
-			keys = append(keys, &Key{Name: keyNumber(len(keys))})
+			keys = append(keys, &storedKey{name: keyNumber(len(keys))})
 			x.set(keys[len(keys)-1])
 		}
 		published, want, next := x.copy(), keys[:len(keys):len(keys)], keyNumber(len(keys))
 		readers.Go(func() {
 			for i, k := range want {
-				if got := published.get(k.Name); got != k {
+				if got := published.get(k.name); got != k {
 					t.Errorf("the index after %d keys: number %d is %p, want %p", len(want), i, got, k)
 					return
 				}
 			}
 			if k := published.get(next); k != nil {
-				t.Errorf("the index after %d keys has %s too", len(want), k.Name)
+				t.Errorf("the index after %d keys has %s too", len(want), k.name)
 			}
 		})
-		x.set(&Key{Name: keys[0].Name}) // which no copy sees
+		x.set(&storedKey{name: keys[0].name}) // which no copy sees
 		x.set(keys[0])
 	}
 	readers.Wait()
@@ -90,26 +90,26 @@ func BenchmarkKeyIndex(b *testing.B) {
 	if os.Getenv("CONCLAVE_LONG") == "1" {
 		n = 1_000_000
 	}
-	keys, wanted := make([]*Key, n), make([]KeyName, 1<<17)
+	keys, wanted := make([]*storedKey, n), make([]KeyName, 1<<17)
 	name := func(i int) KeyName { return KeyName(fmt.Sprintf("payments/region-%02d/key-%08d", i%20, i)) }
 	for i := range keys {
-		keys[i] = &Key{Name: name(i), Versions: make([]KeyVersion, 1)}
+		keys[i] = &storedKey{name: name(i)}
 	}
 	for i := range wanted {
 		wanted[i] = name(i * 7919 % n)
 	}
 	seed := maphash.MakeSeed()
 	hash := func(name KeyName) uint64 { return maphash.String(seed, string(name)) }
-	index, names, hashes := newKeyIndex(), new(btree.Map[KeyName, *Key]), new(btree.Map[uint64, *Key])
+	index, names, hashes := newKeyIndex(), new(btree.Map[KeyName, *storedKey]), new(btree.Map[uint64, *storedKey])
 	for _, way := range []struct {
 		name string
-		set  func(*Key)
+		set  func(*storedKey)
 		copy func()
-		get  func(KeyName) *Key
+		get  func(KeyName) *storedKey
 	}{
-		{"index", func(k *Key) { index.set(k) }, func() { index.copy() }, func(name KeyName) *Key { return index.get(name) }},
-		{"names", func(k *Key) { names.Set(k.Name, k) }, func() { names.Copy() }, func(name KeyName) *Key { k, _ := names.Get(name); return k }},
-		{"hashes", func(k *Key) { hashes.Set(hash(k.Name), k) }, func() { hashes.Copy() }, func(name KeyName) *Key { k, _ := hashes.Get(hash(name)); return k }},
+		{"index", func(k *storedKey) { index.set(k) }, func() { index.copy() }, func(name KeyName) *storedKey { return index.get(name) }},
+		{"names", func(k *storedKey) { names.Set(k.name, k) }, func() { names.Copy() }, func(name KeyName) *storedKey { k, _ := names.Get(name); return k }},
+		{"hashes", func(k *storedKey) { hashes.Set(hash(k.name), k) }, func() { hashes.Copy() }, func(name KeyName) *storedKey { k, _ := hashes.Get(hash(name)); return k }},
 	} {
 		start := time.Now()
 		for i, k := range keys {
@@ -121,8 +121,8 @@ func BenchmarkKeyIndex(b *testing.B) {
 		set := float64(time.Since(start)) / float64(n)
 		b.Run(way.name, func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
-				if k := way.get(wanted[i%len(wanted)]); k.Name != wanted[i%len(wanted)] {
-					b.Fatal(k.Name)
+				if k := way.get(wanted[i%len(wanted)]); k.name != wanted[i%len(wanted)] {
+					b.Fatal(k.name)
 				}
 			}
 			b.ReportMetric(set, "ns/set")

@@ -375,8 +375,10 @@ func (s *State) setKey(k Key) {
 		k.bury(s)
 		return
 	}
-	old, replaced := s.keys.Set(k.Name, &k)
-	s.byName.set(&k)
+	stored := storeKey(&k)
+	was, replaced := s.keys.Set(k.Name, stored)
+	s.byName.set(stored)
+	old := was.record()
 	old.tally(s, -1)
 	k.tally(s, 1)
 	if !replaced {

@@ -53,7 +53,7 @@ func (s *State) MissedBy(sel Selector) map[string][]string {
 		return nil
 	}
 	missed := map[string][]string{}
-	s.keys.Scan(func(name KeyName, k *Key) bool {
+	s.scanKeys(func(name KeyName, k *Key) bool {
 		if sel.Chooses(k) || !sel.choosesAlike(k) || k.Destroyed() || s.cluster.Lockdown(k) != nil {
 			return true
 		}
@@ -149,7 +149,7 @@ func (c StartLockdown) apply(x *execution) error {
 		return err
 	}
 	keys, room, logged := 0, maxRestriction*3/4, StartLockdown{Selector: c.Selector, Reason: c.Reason}
-	x.state.keys.Scan(func(name KeyName, k *Key) bool {
+	x.state.scanKeys(func(name KeyName, k *Key) bool {
 		if x.state.cluster.locks(c.Selector, k) {
 			if keys, room = keys+1, room-len(name)-2; room > 0 {
 				logged.Keys = append(logged.Keys, string(name))

@@ -261,7 +261,8 @@ func (c UpdateKey) postpones(s *State) bool {
 
 // turnsAway: another version than the one that was chosen is the primary one here, or will be on its date. The choice is not repeated, because it can put a key into use again.
 func (c UpdateKey) turnsAway(s *State) []string {
-	k, lives := s.keys.Get(c.Name)
+	stored, lives := s.keys.Get(c.Name)
+	k := stored.record()
 	if !lives || c.Primary == 0 {
 		return nil
 	}

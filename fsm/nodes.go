@@ -293,7 +293,7 @@ func (n Node) checkNewcomer(x *execution) error {
 
 func (n Node) canServeAll(x *execution) error {
 	var err error
-	x.state.keys.Scan(func(_ KeyName, k *Key) bool {
+	x.state.scanKeys(func(_ KeyName, k *Key) bool {
 		err = n.canServe(x, *k)
 		return err == nil
 	})

@@ -136,7 +136,6 @@ func (s *restoration) restoreKey(k *Key) error {
 	s.dates = s.state.Schedule().appendDues(s.dates, k)
 	s.ofClass[k.Class]++
 	k.share()
-	s.state.byName.set(k)
 	k.tally(s.state, 1)
 	return nil
 }

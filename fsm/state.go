@@ -12,7 +12,8 @@ import (
 // as it likes, while the Machine goes on. What its methods return is safe to keep; slices in it must not be modified.
 //
 // Maps are copy-on-write B-trees that share their nodes between states; slices and what pointers lead to are never modified
-// in place, only replaced. States share two caches, which only grow: the places of names (keyIndex), and hashes (keyParts, lazySum).
+// in place, only replaced. States share three caches: the places of names (keyIndex), hashes (keyParts, lazySum), and
+// unpacked keys (storedKey).
 type State struct {
 	applied     uint64
 	now         Time
@@ -30,7 +31,7 @@ type State struct {
 	certificates sorted[string, *Certificate]
 	identities   sorted[Actor, *Identity]
 	foreign      sorted[string, *ForeignAuthority]
-	keys         sorted[KeyName, *Key] // those that live
+	keys         sorted[KeyName, *storedKey] // those that live
 	tombstones   tombstones
 	byName       *keyIndex              // derived: of keys
 	names        sorted[KeyID, KeyName] // derived: of keys and tombstones
@@ -94,7 +95,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		list(4, func(s *State) *[]Roster { return &s.rosters }, nil),
 		list(5, func(s *State) *[]Ceremony { return &s.ceremonies }, (*restoration).restoreCeremony),
 		table(6, func(s *State) *sorted[string, *Class] { return &s.classes }, func(c *Class) string { return c.Name }, (*restoration).restoreClass),
-		table(keyKind, func(s *State) *sorted[KeyName, *Key] { return &s.keys }, func(k *Key) KeyName { return k.Name }, (*restoration).restoreKey),
+		keyTable,
 		tombstoneTable,
 		useRecords(8),
 		table(9, func(s *State) *sorted[uint64, *PendingBarrier] { return &s.barriers }, func(b *PendingBarrier) uint64 { return b.Index }, nil),
@@ -289,10 +290,10 @@ func (s *State) Key(name KeyName) (Key, bool) {
 // state, nothing about the key has changed; that of a destroyed key is another one each time.
 func (s *State) KeyRecord(name KeyName) *Key {
 	if k := s.byName.get(name); k != nil {
-		return k
+		return k.record()
 	}
 	if k, living := s.keys.Get(name); living {
-		return k
+		return k.record()
 	}
 	return s.tombstones.key(name)
 }
@@ -325,16 +326,19 @@ func (s *State) KeyRecordByID(id KeyID) *Key {
 // less: all).
 func (s *State) Keys(prefix string, after KeyName, limit int) []Key {
 	var page []Key
-	ascend(s.keys, prefix, after, limit, func(k *Key) { page = append(page, *k) })
+	ascend(s.keys, prefix, after, limit, func(k *storedKey) { page = append(page, *k.unpack(new(Key))) })
 	return page
 }
 
-// KeyRecords goes through the keys that Keys lists, without copying them, and with destroyed ones too if asked. wanted sees each name before its record is touched.
+// KeyRecords goes through the keys that Keys lists, and destroyed ones too if asked. wanted sees each name before its record is touched.
+// A key and its Versions are valid only until the next step. To keep a key, get it from KeyRecord.
 func (s *State) KeyRecords(prefix string, after KeyName, destroyed bool, wanted func(KeyName) bool) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		if !destroyed {
-			s.keys.Ascend(max(after, KeyName(prefix)), func(name KeyName, k *Key) bool {
-				return strings.HasPrefix(string(name), prefix) && (name == after || !wanted(name) || yield(k))
+			var room Key
+			defer room.vacate()
+			s.keys.Ascend(max(after, KeyName(prefix)), func(name KeyName, k *storedKey) bool {
+				return strings.HasPrefix(string(name), prefix) && (name == after || !wanted(name) || yield(k.unpack(&room)))
 			})
 			return
 		}

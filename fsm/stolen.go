@@ -181,7 +181,7 @@ func (cs Compromises) CountTwins() int {
 // The report of a mere public half does not count against
 // a key that was made here and never left: a stranger's word must not lead anybody to end an honest key.
 func (cs Compromises) twins(reported func(hash []byte) bool) (names []KeyName) {
-	cs.state.keys.Scan(func(name KeyName, k *Key) bool {
+	cs.state.scanKeys(func(name KeyName, k *Key) bool {
 		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
 			return v.twinOf(reported) && (k.PublicOnly || k.knownElsewhere(v.Version) || v.StolenTwin(cs.state))
 		}) {

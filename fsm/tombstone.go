@@ -99,7 +99,8 @@ func (k *Key) remains() Key {
 
 // bury puts a tombstone in the place of a destroyed key's record, or of its tombstone. Dates, uses and the count of its class forget the key.
 func (k *Key) bury(s *State) {
-	if old, living := s.keys.Delete(k.Name); living {
+	if was, living := s.keys.Delete(k.Name); living {
+		old := was.record()
 		s.byName.delete(k.Name)
 		for _, e := range s.Schedule().appendDues(nil, old) {
 			s.schedule.Delete(e)

@@ -188,7 +188,7 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 
 // hasPrivateKey reports whether any version of any key is the private key of a public one. It looks at every key.
 func (s *State) hasPrivateKey(public []byte) (has bool) {
-	s.keys.Scan(func(_ KeyName, k *Key) bool {
+	s.scanKeys(func(_ KeyName, k *Key) bool {
 		has = k.hasPrivateKey(public)
 		return !has
 	})

@@ -65,7 +65,6 @@ var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 type position struct {
 	sortValue
 	name fsm.KeyName
-	key  *fsm.Key // nil if read from a token
 }
 
 func (p position) compare(o position) int {
@@ -115,7 +114,7 @@ func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c pol
 	}
 	err = f.eachMatch(ctx, s, now, c, func(k *fsm.Key) {
 		total++
-		p := position{value(s, k), k.Name, k}
+		p := position{value(s, k), k.Name}
 		if (token != "" && compare(p, after) <= 0) || (more && compare(p, best[size-1]) > 0) {
 			return
 		}
@@ -129,7 +128,7 @@ func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c pol
 	trim()
 	page := KeyPage{Index: s.Applied(), Total: &total}
 	for _, p := range best {
-		page.Keys, page.tokens = append(page.Keys, *p.key), append(page.tokens, p.token(f.OrderBy))
+		page.Keys, page.tokens = append(page.Keys, *s.KeyRecord(p.name)), append(page.tokens, p.token(f.OrderBy))
 	}
 	if more {
 		page.Next = page.After(size - 1)
@@ -138,7 +137,7 @@ func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c pol
 }
 
 // eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked first, except for what
-// the caller can read in the log anyway: names and states.
+// the caller can read in the log anyway: names and states. Visit must not keep the key (see KeyRecords).
 func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
 	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0

@@ -448,7 +448,7 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 				page.Next = After(page.Keys[size-1])
 				break
 			}
-			page.Keys = append(page.Keys, *k)
+			page.Keys = append(page.Keys, *s.KeyRecord(k.Name))
 		}
 		if looked >= maxScan {
 			page.Next = After(*k)

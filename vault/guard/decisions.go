@@ -18,8 +18,8 @@ type decisions struct {
 	slots []atomic.Pointer[decision]
 }
 
-// decisionSlots take 64 KiB, and a few hundred bytes for each that is used.
-const decisionSlots = 1 << 13
+// decisionSlots take 32 KiB, and about 1 KiB for each that is used: a decision keeps its key unpacked.
+const decisionSlots = 1 << 12
 
 type decision struct {
 	req      Request

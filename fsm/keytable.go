@@ -1,0 +1,39 @@
+package fsm
+
+import "reflect"
+
+// keyTable is the kind of State.keys. Its records are unpacked keys.
+var keyTable = kind{
+	number: keyKind,
+	row:    reflect.TypeFor[Key](),
+	init:   func(s *State) { s.keys = newSorted[KeyName, *storedKey]() },
+	copy:   func(from, to *State) { to.keys = from.keys.copy() },
+	scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
+		s.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
+	},
+	read: reading((*restoration).restoreKey, func(s *restoration, k *Key) error {
+		stored := storeKey(k)
+		if _, twice := s.state.keys.Load(k.Name, stored); twice {
+			return invalid("it appears twice")
+		}
+		s.state.byName.set(stored)
+		return nil
+	}),
+}
+
+// scanKeys visits the keys that are not destroyed, by name. A key and its Versions are valid only until visit returns.
+// To keep a key, get it from KeyRecord.
+func (s *State) scanKeys(visit func(KeyName, *Key) bool) { s.scanKeysFrom("", visit) }
+
+// scanKeysFrom is scanKeys, starting at a name.
+func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
+	var room Key
+	defer room.vacate()
+	s.keys.Ascend(first, func(name KeyName, p *storedKey) bool { return visit(name, p.unpack(&room)) })
+}
+
+// vacate clears the room of a scan. Code that wrongly keeps it then fails in a test with one key, too.
+func (k *Key) vacate() {
+	clear(k.Versions)
+	*k = Key{}
+}
