@@ -16,15 +16,18 @@ type ledger struct {
 	mu       sync.Mutex
 	accounts map[accountID]*account
 	tallies  map[accountID]*tally
+
+	repaying turn // held while loans are reported
 }
 
 // tally says that a version was used since somebody looked.
 type tally struct {
 	last  atomic.Int64  // when, Unix milliseconds; 0: it was not
 	count atomic.Uint64 // uses that no report has told yet, where the class rotates by them
+	told  fsm.Time      // the last use that the state had when a sweep last looked
 	dead  atomic.Bool
-	idle  int32    // sweeps
-	told  fsm.Time // the last use that the state had when a sweep last looked
+	idle  int32 // sweeps
+	loan  loan
 }
 
 // note takes the time of a use, unless a later one is known.
@@ -42,10 +45,14 @@ type accounts struct {
 	limit, bound *account
 	tally        *tally
 	counted      bool // in the tally
+	borrows      bool // the tally's loan stands in for bound
 }
 
 // forgotten reports that one of them has been dropped, so that they must be looked up again.
 func (a accounts) forgotten() bool {
+	if a.borrows && a.tally.loan.closed() {
+		return true
+	}
 	return a.tally != nil && a.tally.dead.Load() || a.limit != nil && a.limit.dead.Load() || a.bound != nil && a.bound.dead.Load()
 }
 
@@ -65,16 +72,22 @@ func (l *ledger) of(s *fsm.State, op fsm.Action, sel Selected) accounts {
 		a.limit = l.open(accountID{key: k.ID})
 	}
 	if op.CountsAsInvocation() && fsm.BoundsInvocations(k.Algorithm) {
-		a.bound = l.open(id)
+		if a.borrows = l.accounts[id] == nil && !a.tally.loan.closed(); !a.borrows {
+			a.bound = l.open(id)
+		}
 	}
 	return a
 }
 
+// open finds or opens an account; mu is held. A new account takes over the loan of its version.
 func (l *ledger) open(id accountID) *account {
 	a := l.accounts[id]
 	if a == nil {
 		a = newAccount(id)
 		l.accounts[id] = a
+		if t := l.tallies[id]; t != nil {
+			a.block.Store(t.loan.close())
+		}
 	}
 	return a
 }
@@ -82,6 +95,7 @@ func (l *ledger) open(id accountID) *account {
 // charge is what an operation has spent, of which blocks.
 type charge struct {
 	limit, bound *block
+	loan         *loan
 	amount       fsm.Amount
 }
 
@@ -95,6 +109,9 @@ func (c charge) refund() {
 	}
 	if c.bound != nil {
 		c.bound.give(oneOperation)
+	}
+	if c.loan != nil {
+		c.loan.reduce(1)
 	}
 }
 
@@ -111,6 +128,13 @@ func (g *Guard) charge(v verdict, bytes uint64) (charge, *account) {
 			c.refund()
 			return c, a
 		}
+	}
+	if v.accounts.borrows {
+		if short := g.borrow(v); short != nil {
+			c.refund()
+			return c, short
+		}
+		c.loan = &v.accounts.tally.loan
 	}
 	if v.accounts.counted {
 		v.accounts.tally.count.Add(1)

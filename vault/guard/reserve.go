@@ -22,7 +22,7 @@ func (g *Guard) fund(ctx context.Context, a *account, need fsm.Amount) error {
 	if b := a.block.Load(); b != nil && g.ledger.usable(s, a, b) && b.has(need) {
 		return nil
 	}
-	if a.block.Load() == nil && g.creditworthy(s, a) {
+	if a.block.Load() == nil && g.creditworthy(s, a.id) {
 		a.block.Store(onCredit())
 		return nil
 	}
@@ -30,12 +30,12 @@ func (g *Guard) fund(ctx context.Context, a *account, need fsm.Amount) error {
 }
 
 // creditworthy reports whether a use may be counted later. Only the bound of AES-GCM has a margin for that, and only while blocks can be reserved.
-func (g *Guard) creditworthy(s *fsm.State, a *account) bool {
-	if a.id.version == 0 || g.cfg.Background == nil {
+func (g *Guard) creditworthy(s *fsm.State, id accountID) bool {
+	if id.version == 0 || g.cfg.Background == nil {
 		return false
 	}
-	_, owns := s.Ledger().UsableBlock(a.id.key, a.id.version, g.ledger.node, g.ledger.boot)
-	return !owns && s.Ledger().CreditsInvocations(a.id.key, a.id.version)
+	_, owns := s.Ledger().UsableBlock(id.key, id.version, g.ledger.node, g.ledger.boot)
+	return !owns && s.Ledger().CreditsInvocations(id.key, id.version)
 }
 
 // reserve asks the cluster for more; its caller holds busy.

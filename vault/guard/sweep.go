@@ -33,13 +33,14 @@ const (
 func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Context, fsm.Command) error) error {
 	s := g.cfg.State()
 	recorded := g.recordUses(ctx, g.ledger.due(s, now), report)
-	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report))
+	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report), g.repay(ctx, (*loan).idled, report))
 }
 
 // Return gives back every block, and tells all counts: this node seals or ends.
 func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Command) error) error {
 	told := g.recordUses(ctx, g.ledger.untold(), report)
-	return errors.Join(told, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
+	repaid := g.repay(ctx, func(*loan) bool { return true }, report) // first, because a loan can still become a block
+	return errors.Join(told, repaid, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
 }
 
 // recordUses reports the uses that are due. Those that it could not report stay for the next time.
@@ -74,7 +75,7 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 			t.last.CompareAndSwap(at, 0) // the cluster knows, or has heard of a later one
 		}
 		if t.last.Load() == 0 && t.count.Load() == 0 {
-			if t.idle++; t.idle > forgetSweeps {
+			if t.idle++; t.idle > forgetSweeps && t.loan.closeIfRepaid() {
 				t.dead.Store(true)
 				delete(l.tallies, id)
 			}
@@ -107,7 +108,7 @@ func (t *tally) tell(id accountID) fsm.UsedVersion {
 func (l *ledger) untold() []fsm.UsedVersion {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []fsm.UsedVersion
+	all := make([]fsm.UsedVersion, 0, len(l.tallies))
 	for id, t := range l.tallies {
 		if t.last.Load() != 0 || t.count.Load() > 0 {
 			all = append(all, t.tell(id))
