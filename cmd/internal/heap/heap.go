@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// leastGrowth is what the heap may grow by in any case, in bytes.
-	leastGrowth = 48 << 20
+	// leastGoal is the size to which a small heap may grow, in bytes.
+	leastGoal = 96 << 20
 	// A large heap may grow by leastPercent. Collecting sooner would take more of the processor than key operations do.
-	leastPercent, mostPercent = 30, 400
+	leastPercent, mostPercent = 25, 400
 )
 
 // Pace adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.
@@ -31,5 +31,5 @@ func adjust(struct{}) {
 }
 
 func percent(live uint64) int {
-	return int(min(max(100*leastGrowth/max(live, 1), leastPercent), mostPercent))
+	return int(min(max(100*leastGoal/max(live, 1), 100+leastPercent), 100+mostPercent)) - 100
 }
