@@ -21,8 +21,6 @@ const (
 	erasePoll = 100 * time.Millisecond
 	// forgetAfter is how long data keys of a destroyed epoch stay in memory, for reads that were under way.
 	forgetAfter = time.Minute
-	// cutStep is how many entries are deleted in one transaction. Raft's own writes wait for one step at most.
-	cutStep = 1024
 )
 
 // ErrNoKeyring: raft's storage is not sealed by a store.Keyring, so nothing can be erased from it.
@@ -231,7 +229,7 @@ func (e *Eraser) cutLog(ctx context.Context, through uint64) error {
 		if err != nil || first == 0 || first >= through {
 			return err
 		}
-		if err := d.logs.DeleteRange(first, min(first+cutStep, through)-1); err != nil {
+		if err := d.logs.DeleteRange(first, min(first+store.DeleteStep, through)-1); err != nil {
 			return err
 		}
 	}

@@ -118,7 +118,12 @@ func (s *Store) storeLogs(logs []*raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore. Raft does without it on a full disk.
-func (s *Store) DeleteRange(lowest, highest uint64) error {
+func (s *Store) DeleteRange(lowest, highest uint64) (err error) {
+	for more := true; more; {
+		if more, err = s.compactStep(lowest, highest); err != nil {
+			return err
+		}
+	}
 	defer s.writingLogs.take()()
 	return s.fault.refusable(space.Vital, "deleting log entries", func() error {
 		last, err := s.logs.LastIndex()
