@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 )
 
 // loosen are commands that need approval only for what they lower, and judge that themselves.
@@ -41,4 +42,11 @@ func init() {
 			panic(fmt.Sprintf("%s needs the approval %q, and did not ask the key's class (demand)", x.deed.Action, x.deed.Approval))
 		}
 	}
+}
+
+// WithoutAudit keeps the checks of audit out of a benchmark. They take many times as long as a command.
+func WithoutAudit(b *testing.B) {
+	was := audit
+	audit = nil
+	b.Cleanup(func() { audit = was })
 }

@@ -64,6 +64,7 @@ func rounded(d time.Duration) time.Duration {
 // BenchmarkScale prints what catalogs of 10 000, 100 000 and a million keys cost, side by side. Without CONCLAVE_LONG=1 only the
 // first, and of the others only what one algorithm needs.
 func BenchmarkScale(b *testing.B) {
+	fsm.WithoutAudit(b)
 	sizes := []int{10_000}
 	if os.Getenv("CONCLAVE_LONG") == "1" {
 		sizes = append(sizes, 100_000, 1_000_000)
