@@ -128,7 +128,7 @@ func (l *Log) remember(e Entry) error {
 	l.whole = e.Kind == KindStop
 	id := Version{e.KeyID, e.Version}
 	switch {
-	case e.Kind != KindUse:
+	case e.Kind != KindUse || e.Outcome == Refused:
 	case e.Outcome != Withheld:
 		l.before[id] = lastUse{e.Time, e.Sequence}
 	case l.before[id].sequence == e.Of: // nobody had anything of it

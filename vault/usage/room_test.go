@@ -94,3 +94,24 @@ func TestLastUsesOutliveARotation(t *testing.T) {
 		t.Errorf("last uses: %v", last)
 	}
 }
+
+func TestOnlyAResultIsALastUseAfterARestart(t *testing.T) {
+	counts := map[usage.Outcome]bool{usage.Done: true, usage.NotVerified: true, usage.Withheld: false, usage.Refused: false}
+	cfg := roomy(t)
+	l := open(t, cfg)
+	for outcome := range counts {
+		e := usage.Entry{Time: time.Now(), KeyID: outcome.String(), Version: 1, Outcome: outcome}
+		if _, err := l.Append(t.Context(), &e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.stop()
+	l = open(t, cfg)
+	defer l.stop()
+	last := maps.Collect(l.Before)
+	for outcome, want := range counts {
+		if _, got := last[usage.Version{KeyID: outcome.String(), Version: 1}]; got != want {
+			t.Errorf("%s counts as a use: %t, want %t", outcome, got, want)
+		}
+	}
+}
