@@ -108,8 +108,10 @@ func BenchmarkKeyIndex(b *testing.B) {
 		get  func(KeyName) *storedKey
 	}{
 		{"index", func(k *storedKey) { index.set(k) }, func() { index.copy() }, func(name KeyName) *storedKey { return index.get(name) }},
-		{"names", func(k *storedKey) { names.Set(k.name, k) }, func() { names.Copy() }, func(name KeyName) *storedKey { k, _ := names.Get(name); return k }},
-		{"hashes", func(k *storedKey) { hashes.Set(hash(k.name), k) }, func() { hashes.Copy() }, func(name KeyName) *storedKey { k, _ := hashes.Get(hash(name)); return k }},
+		{"names", func(k *storedKey) { names.Set(k.name, k) }, func() { names.Copy() },
+			func(name KeyName) *storedKey { k, _ := names.Get(name); return k }},
+		{"hashes", func(k *storedKey) { hashes.Set(hash(k.name), k) }, func() { hashes.Copy() },
+			func(name KeyName) *storedKey { k, _ := hashes.Get(hash(name)); return k }},
 	} {
 		start := time.Now()
 		for i, k := range keys {
