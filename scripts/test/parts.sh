@@ -50,7 +50,7 @@ export GOFLAGS
 hurried="$GOFLAGS '-gcflags=$module/...=-dwarf=false -c=1 -l'"
 
 # Each test binary has a time limit of its own, so that a hang names its goroutines.
-# The longer one is for tests that build foreign programs or run in the background.
+# The longer one is for tests that build foreign programs, or run in the background or with the race detector.
 limit=25m long_limit=60m
 [ -z "${CONCLAVE_LONG:-}" ] || limit=6h long_limit=6h # the long forms include hours of virtual time
 gotest() { go test -vet=off -timeout "$limit" "$@"; }
@@ -206,7 +206,7 @@ unraced=TestMovedNode
 
 # The campaign has one minute here, since the detector makes it five times slower; the part "full" has the rest, and the damaged files.
 part_race() {
-  local code=0 all others
+  local code=0 all others limit=$long_limit
   all=$(raced_packages)
   others=$(grep -vxF "$fsm" <<<"$all" || true)
   { [ -z "$others" ] || gotest -race -skip "^(TestSoak|TestDisksThatLie|$unraced)\$" $others; } &
