@@ -1,0 +1,75 @@
+// Package seed gives every fault campaign and property test the one number from which it draws its operations. The number is that of
+// the flag -seed, or else of the variable CONCLAVE_SEED, or else 1. Only tests and the chaos campaign import this package.
+//
+// A seed fixes what a test decides: its operations, their arguments, its faults and its pauses. For a test without goroutines, that is
+// the whole run. A seed does not fix the scheduling of goroutines and processes, Raft's election timers, the order of maps, key material
+// or ids. A cluster therefore meets the same faults in the same order, but perhaps with another leader, and you may need -count to
+// see a failure again.
+package seed
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+)
+
+const variable = "CONCLAVE_SEED"
+
+// ErrInvalid means that the flag or the variable is no seed. Zero is refused because rapid takes it as a request for a random seed.
+var ErrInvalid = errors.New("a seed is a whole number from 1")
+
+var given = flag.String("seed", "", "the `number` that chooses operations and faults (default $"+variable+", or 1)")
+
+// Value returns the seed. Call it after the flags are parsed.
+func Value() (uint64, error) {
+	text := *given
+	if text == "" {
+		text = os.Getenv(variable) // not at start-up: the cache of go test records only what is read while tests run
+	}
+	if text == "" {
+		return 1, nil
+	}
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || seed == 0 {
+		return 0, fmt.Errorf("%w, not %q", ErrInvalid, text)
+	}
+	return seed, nil
+}
+
+// Of returns the seed. If the test fails, it prints the seed and how to repeat the run.
+func Of(t testing.TB) uint64 {
+	t.Helper()
+	seed, err := Value()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		short := ""
+		if testing.Short() {
+			short = " -short"
+		}
+		t.Logf("the seed was %d; repeat it in this package with: go test%s -run '^%s$' -seed %d", seed, short, t.Name(), seed)
+	})
+	return seed
+}
+
+// Stream returns the generator of one named party. Parties have their own, so that how often one draws does not affect the others.
+func Stream(seed uint64, name string) *rand.Rand {
+	sum := fnv.New64a()
+	_, _ = sum.Write([]byte(name)) // it never fails
+	return rand.New(rand.NewPCG(seed, sum.Sum64()))
+}
+
+// Rand returns the generator of a test that needs only one. It does not depend on which other tests run.
+func Rand(t testing.TB) *rand.Rand {
+	t.Helper()
+	return Stream(Of(t), t.Name())
+}
