@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
 
@@ -22,7 +23,13 @@ import (
 const maxContextsBytes = 1 << 20
 
 // contextName has no "=", so that a name is never mistaken for a pair of an encryption context.
-var contextName = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._@-]{0,99}$`)
+var contextName = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._@-]*$`)
+
+// isContextName counts the characters itself. A repeat count in the pattern would copy the Unicode tables once for each character, which
+// takes a fifth of the time that the program needs to start.
+func isContextName(s string) bool {
+	return utf8.RuneCountInString(s) <= 100 && contextName.MatchString(s)
+}
 
 // ErrNoHome means that the environment names no directory for the contexts.
 var ErrNoHome = errors.New("neither HOME nor XDG_CONFIG_HOME is an absolute path, so contexts cannot be stored")
@@ -48,7 +55,7 @@ func (c *Context) Files() []*string {
 // Validate checks the name, and that nothing is missing. It reads no file.
 func (c *Context) Validate() error {
 	switch {
-	case !contextName.MatchString(c.Name):
+	case !isContextName(c.Name):
 		return fmt.Errorf("%q is not a context name: use up to 100 letters, digits and . _ @ -, starting with a letter or digit", c.Name)
 	case len(c.Addresses) == 0 || c.CACert == "":
 		return fmt.Errorf("context %s needs the addresses of nodes and the cluster's CA certificate", c.Name)

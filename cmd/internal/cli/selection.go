@@ -67,7 +67,7 @@ func (e *Env) takeContextName(cmd *cobra.Command) error {
 		return nil
 	}
 	list, own := cmd.Flag("context").Value.(pflag.SliceValue)
-	if !own || !slices.ContainsFunc(list.GetSlice(), contextName.MatchString) {
+	if !own || !slices.ContainsFunc(list.GetSlice(), isContextName) {
 		return nil
 	}
 	all, err := LoadContexts(e.Getenv)
