@@ -104,6 +104,7 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		fault bool
@@ -145,6 +146,7 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			var facts alert.Facts
 			inWorld(t, func(w *world) {
 				c.cause(w)
@@ -175,6 +177,7 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 }
 
 func TestABackupThroughOneNodeEndsTheNotice(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(2)
 		listed := func(want int) func(*vaultpb.StatusReply, []*vaultpb.Alert) bool {
@@ -198,6 +201,7 @@ func TestAnExposedMasterReachesTheChat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	messages := make(chan string, 100)
 	chat := httptest.NewTLSServer(http.HandlerFunc(func(reply http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)

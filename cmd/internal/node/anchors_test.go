@@ -41,6 +41,7 @@ func TestUsageLogsAreAnchored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		first := w.unsealed(3)
@@ -107,6 +108,7 @@ func (s falseSigner) Sign(r io.Reader, digest []byte, opts crypto.SignerOpts) ([
 
 // TestABadHeadStopsNoOtherAnchor, in a cluster that was never unsealed.
 func TestABadHeadStopsNoOtherAnchor(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.alter = func(p *process, c *vault.Config) {
 			if p.id == "n2" {
@@ -123,6 +125,7 @@ func TestABadHeadStopsNoOtherAnchor(t *testing.T) {
 
 // TestAListOfUsesEnds though the log grows faster than it is read.
 func TestAListOfUsesEnds(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := w.form(1)
 		for pages, token := 0, ""; pages == 0 || token != ""; pages++ {

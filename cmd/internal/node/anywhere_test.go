@@ -22,6 +22,7 @@ func message(i int) hsm.SignInput { return hsm.SignInput{Message: fmt.Appendf(ni
 // TestAKeyCreatedThroughOneNodeSignsAtOnceThroughAnother: a follower that has not applied the creation yet must wait for it and
 // not deny the key. A thousand times, so that every phase of the heartbeat is met.
 func TestAKeyCreatedThroughOneNodeSignsAtOnceThroughAnother(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		nodes := w.live()
@@ -44,6 +45,7 @@ func TestARotatedKeyServesAtOnceEverywhere(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "signing", hsm.ECDSAP256)

@@ -29,6 +29,7 @@ import (
 
 // TestAStolenDiskShowsNoNames, no states, and no hash by which a guess could be confirmed. Whoever has the token and its PIN too finds each name.
 func TestAStolenDiskShowsNoNames(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.files, w.tune = true, compacting
 		first := w.unsealed(2)
@@ -78,6 +79,7 @@ func TestAStolenDiskShowsNoNames(t *testing.T) {
 
 // TestAWrongTokenChangesNothing: neither another node's nor an old copy of the own one has files put aside or healed.
 func TestAWrongTokenChangesNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.files = true
 		w.unsealed(3)
@@ -119,6 +121,7 @@ func TestAWrongTokenChangesNothing(t *testing.T) {
 
 // TestLogsOutliveTheirToken: custodians open the logs of a node whose token is lost. With its log key, a disk needs nothing of them.
 func TestLogsOutliveTheirToken(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.create(first, "pay", hsm.Ed25519)

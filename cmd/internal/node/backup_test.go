@@ -24,6 +24,7 @@ func TestANodeSavesBackups(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		dir := t.TempDir()
 		w.backups = map[fsm.NodeID]config.Backup{"n2": {Every: time.Hour, Directory: dir, Keep: 1}}
@@ -52,6 +53,7 @@ func TestANodeSavesBackups(t *testing.T) {
 
 // TestNobodyRestoresWhatAStrangerWrote: a backup's keys are encrypted for the custodians, which anybody can do who has seen one. So its writer must be a node that they signed for.
 func TestNobodyRestoresWhatAStrangerWrote(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.settled()

@@ -17,6 +17,7 @@ import (
 // TestANodeThatCannotCatchUpSaysSo: it knows how far the others are and does not get there, so its "not found" would be no
 // answer. It must not keep a caller who set no deadline waiting, who could have asked another node.
 func TestANodeThatCannotCatchUpSaysSo(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		gate := make(chan struct{})
 		stalled, stall := context.WithCancel(w.ctx())
@@ -55,6 +56,7 @@ func TestANodeThatCannotCatchUpSaysSo(t *testing.T) {
 
 // TestALoneNodeSaysWhoIsMissing: also after a restart, when it knows no state before somebody leads.
 func TestALoneNodeSaysWhoIsMissing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		for _, id := range []fsm.NodeID{"n1", "n2", "n3"} {

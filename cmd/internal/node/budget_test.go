@@ -71,8 +71,10 @@ func TestNodesSpendABudgetTogether(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for name, exact := range map[string]bool{"in blocks": false, "exact": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				first := w.unsealed(3)
 				w.create(first, "pay", hsm.Ed25519)
@@ -99,6 +101,7 @@ func TestNodesSpendABudgetTogether(t *testing.T) {
 
 // TestAKilledNodeStrandsItsBlockAndNoMore, and the block is nobody's in the next window.
 func TestAKilledNodeStrandsItsBlockAndNoMore(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -142,6 +145,7 @@ func slicesWithout(all []*process, id fsm.NodeID) (rest []*process) {
 // TestLoweringWaitsForWhoeverMaySpendMore: a node that is cut off has a block under the old limit. The lower limit is acknowledged when
 // its lease has run out, and from then on it signs nothing, not even from its block.
 func TestLoweringWaitsForWhoeverMaySpendMore(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -176,6 +180,7 @@ func TestLoweringWaitsForWhoeverMaySpendMore(t *testing.T) {
 
 // TestSealAndStopGiveBlocksBack.
 func TestSealAndStopGiveBlocksBack(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -202,6 +207,7 @@ func TestSealAndStopGiveBlocksBack(t *testing.T) {
 
 // TestDrainGivesBlocksBack: what the node did not spend is the others' again, at once and not in the next window.
 func TestDrainGivesBlocksBack(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -253,6 +259,7 @@ func TestADeadNodesBlockLapses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.alter = func(_ *process, c *vault.Config) { c.Peers = mourned{c.Peers, w} }
 		first := w.unsealed(3)
@@ -295,6 +302,7 @@ func (w *world) say(leader *process, from fsm.NodeID, c fsm.Command) {
 
 // TestTheBoundOfGCMRotatesTheKey before it is reached, without anybody asking.
 func TestTheBoundOfGCMRotatesTheKey(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "box", hsm.AES256GCM)
@@ -331,6 +339,7 @@ func TestTheBoundOfGCMRotatesTheKey(t *testing.T) {
 
 // TestLastUse is seen soon after, and is not known from before. It is the time of the use: no report, suspension or restart moves or loses it.
 func TestLastUse(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.within(10*time.Second, "uses are recorded", func() bool { return !first.replica.State().Ledger().Since().IsZero() })
@@ -373,6 +382,7 @@ func TestLastUse(t *testing.T) {
 
 // TestABudgetWithoutALeader: what a node has in hand it spends under its lease; for more it says that it cannot ask.
 func TestABudgetWithoutALeader(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -395,6 +405,10 @@ func TestABudgetWithoutALeader(t *testing.T) {
 
 // TestKeysAreRotatedByUses: as often as their class says, counted on all nodes; by a leader that is out of service, too. One that cannot be rotated is in nobody's way.
 func TestKeysAreRotatedByUses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		class, _ := first.replica.State().Classes().Get(fsm.ClassStandard)

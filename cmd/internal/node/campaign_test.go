@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"os"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -26,6 +26,8 @@ import (
 // campaign is signers on every node, officers who restrict and lift without pause, and faults, all at once.
 type campaign struct {
 	w      *world
+	seed   uint64
+	script script
 	o      *oracle
 	ctx    context.Context
 	user   atomic.Pointer[policy.Principal]
@@ -75,8 +77,8 @@ const (
 // effort is what campaigns have done.
 type effort struct{ operations, faults uint64 }
 
-// longEffort is what the long form comes to, in rounds with clusters of their own. Each process draws its own faults, so it can be shared
-// out: CONCLAVE_LONG_OPERATIONS is how many operations this one does, with a fault for every 4,000.
+// longEffort is what the long form comes to, in rounds with clusters of their own. Processes with different seeds can share
+// it: CONCLAVE_LONG_OPERATIONS is how many operations this one does, with a fault for every 4,000.
 func longEffort(t *testing.T) effort {
 	t.Helper()
 	if !long() {
@@ -92,41 +94,38 @@ func longEffort(t *testing.T) effort {
 	return effort{operations, operations / 4000}
 }
 
-func between(least, most time.Duration) time.Duration {
-	return least + time.Duration(mathrand.Int64N(int64(most-least)))
-}
-
 // watch puts the oracle's token into every node.
-func (c *campaign) watch(_ *process, vc *vault.Config) {
+func (c actor) watch(_ *process, vc *vault.Config) {
 	vc.Keys = watched(vc.Token, func() {
-		if mathrand.IntN(10) == 0 {
-			time.Sleep(between(0, 800*time.Millisecond)) // of the bubble's clock: a slow device
+		if c.dice.IntN(10) == 0 {
+			time.Sleep(c.between(0, 800*time.Millisecond)) // of the bubble's clock: a slow device
 		}
-		if mathrand.IntN(200) == 0 {
-			time.Sleep(between(0, 8*time.Second)) // or a process that was paused between its two checks
+		if c.dice.IntN(200) == 0 {
+			time.Sleep(c.between(0, 8*time.Second)) // or a process that was paused between its two checks
 		}
 	})
 }
 
 // lazyDisk is what waits for durable records have to outlast, in the bubble's time.
-func lazyDisk(*os.File) error {
-	time.Sleep(between(0, 10*time.Millisecond))
-	if mathrand.IntN(500) == 0 {
-		time.Sleep(between(0, 8*time.Second)) // a disk that hangs while leases run out
+func (c actor) lazyDisk(*os.File) error {
+	time.Sleep(c.between(0, 10*time.Millisecond))
+	if c.dice.IntN(500) == 0 {
+		time.Sleep(c.between(0, 8*time.Second)) // a disk that hangs while leases run out
 	}
 	return nil
 }
 
 // runCampaign makes a cluster and runs everything for a time.
-func runCampaign(w *world, size int, length time.Duration) *campaign {
+func runCampaign(w *world, seed uint64, size int, length time.Duration) *campaign {
 	w.t.Helper()
-	c := &campaign{w: w, o: newOracle(), length: length}
+	c := &campaign{w: w, seed: seed, o: newOracle(), length: length}
+	clocks := c.shared("clocks")
 	w.tune = func(cfg *cluster.Config) {
-		unruly(cfg)
+		clocks.unruly(cfg)
 		cfg.Lease = lease.Default()
 		cfg.Lease.Available = brief
 	}
-	w.alter, w.disk = c.watch, lazyDisk
+	w.alter, w.disk = c.shared("devices").watch, c.shared("disks").lazyDisk
 	first := w.unsealed(size)
 	w.durableClass(first, "dear")
 	w.strictClass(first, "careful")
@@ -166,19 +165,22 @@ func (c *campaign) run() {
 	c.ctx, cancel = context.WithTimeout(c.w.ctx(), 10*c.length)
 	defer cancel()
 	for _, id := range c.w.ids() {
-		for range signers {
-			c.all.Go(func() { c.sign(id) })
+		for i := range signers {
+			c.all.Go(func() { c.as("signer %d on %s", i, id).sign(id) })
 		}
 		if long() {
-			c.all.Go(func() { c.pulse(id) })
+			c.all.Go(func() { c.as("pulse on %s", id).pulse(id) })
 		}
 	}
 	for i := range campaignKeys {
-		c.all.Go(func() { c.suspendAndResume(campaignKey(i)) })
+		c.all.Go(func() { c.as("officer %d", i).suspendAndResume(campaignKey(i)) })
 	}
-	c.all.Go(func() { c.suspendAndResume(pulseKey) })
-	for _, f := range []func(){c.employAndDismiss, c.dropAndWelcome, c.spendAndGrant, c.changeClasses, c.guardTheSeal, c.disturb} {
-		c.all.Go(f)
+	c.all.Go(func() { c.as("officer of the pulse").suspendAndResume(pulseKey) })
+	for name, f := range map[string]func(actor){
+		"certificates": actor.employAndDismiss, "users": actor.dropAndWelcome, "budget": actor.spendAndGrant,
+		"classes": actor.changeClasses, "seal": actor.guardTheSeal, "faults": actor.disturb,
+	} {
+		c.all.Go(func() { f(c.as("%s", name)) })
 	}
 	for c.pause(c.length); c.tooLittle() && !c.w.t.Failed() && c.pause(time.Second); { // a campaign with bad luck goes on until it says something
 	}
@@ -217,15 +219,15 @@ func (c *campaign) pause(d time.Duration) bool {
 }
 
 // sign uses keys on one node, whatever life it is in.
-func (c *campaign) sign(id fsm.NodeID) {
-	for c.pause(between(time.Millisecond, 80*time.Millisecond)) {
+func (c actor) sign(id fsm.NodeID) {
+	for c.pause(c.between(time.Millisecond, 80*time.Millisecond)) {
 		_ = c.signOnce(c.w.node(id)) // what is refused is refused
 	}
 }
 
 // signOn uses keys in one life of a node, while it lasts.
-func (c *campaign) signOn(p *process) {
-	for c.pause(between(time.Millisecond, 20*time.Millisecond)) {
+func (c actor) signOn(p *process) {
+	for c.pause(c.between(time.Millisecond, 20*time.Millisecond)) {
 		switch err := c.signOnce(p); {
 		case errors.Is(err, errEnded):
 			return
@@ -235,7 +237,7 @@ func (c *campaign) signOn(p *process) {
 	}
 }
 
-func (c *campaign) signOnce(p *process) error {
+func (c actor) signOnce(p *process) error {
 	caller, name, subjects := c.choose()
 	ctx, op := c.o.begin(c.ctx, string(p.id), append(subjects, nodeSubject(p.id))...)
 	c.tried.Add(1)
@@ -250,9 +252,9 @@ func (c *campaign) signOnce(p *process) error {
 }
 
 // pulse uses one key on one node in bursts, until something refuses it.
-func (c *campaign) pulse(id fsm.NodeID) {
+func (c actor) pulse(id fsm.NodeID) {
 	subjects := []string{"cluster", "key/" + string(pulseKey), nodeSubject(id)}
-	for c.pause(between(time.Millisecond, 40*time.Millisecond)) {
+	for c.pause(c.between(time.Millisecond, 40*time.Millisecond)) {
 		for left := pulseBurst; left > 0 && c.mac(id, subjects) == nil; left-- {
 		}
 	}
@@ -271,27 +273,31 @@ func (c *campaign) mac(id fsm.NodeID, subjects []string) error {
 	return err
 }
 
-func (c *campaign) choose() (policy.Principal, fsm.KeyName, []string) {
-	if u := c.user.Load(); u != nil && mathrand.IntN(3) == 0 {
+func (c actor) choose() (policy.Principal, fsm.KeyName, []string) {
+	// Everything is drawn, whether or not there is a user or a moved key yet.
+	asUser, budgeted, moved, which := c.dice.IntN(3) == 0, c.dice.IntN(8) == 0, c.dice.IntN(3) == 0, c.dice.Int()
+	name := campaignKey(which % campaignKeys)
+	c.note(string(name))
+	if u := c.user.Load(); u != nil && asUser {
 		return *u, userKey, []string{"cluster", "certificate/" + u.Serial, usersSubject}
 	}
-	if mathrand.IntN(8) == 0 {
+	if budgeted {
 		return c.w.admin, budgetKey, []string{"cluster", budgetSubject}
 	}
-	name := campaignKey(mathrand.IntN(campaignKeys))
-	if moved, is := c.moves.any(); is && mathrand.IntN(3) == 0 {
-		name = moved
+	if keys := c.moves.latest(); len(keys) > 0 && moved {
+		name = keys[which%len(keys)]
 	}
 	return c.w.admin, name, []string{"cluster", "key/" + string(name)}
 }
 
 // order gives one order through any node, again with the same request id until it is acknowledged; false if the campaign ended
 // before. A refusal is a defect: whoever orders here orders what the state allows. Only a drain may have to wait until another node is unsealed.
-func (c *campaign) order(what string, give func(context.Context, *vault.Vault, fsm.RequestID) error) bool {
+func (c actor) order(what string, give func(context.Context, *vault.Vault, fsm.RequestID) error) bool {
+	c.note(what)
 	id := request()
-	for {
+	for c := c.aside(); ; {
 		err := c.anyNode().use(func(v *vault.Vault) error {
-			ctx, cancel := context.WithTimeout(c.ctx, between(500*time.Millisecond, 5*time.Second))
+			ctx, cancel := context.WithTimeout(c.ctx, c.between(500*time.Millisecond, 5*time.Second))
 			defer cancel()
 			return give(ctx, v, id)
 		})
@@ -302,18 +308,18 @@ func (c *campaign) order(what string, give func(context.Context, *vault.Vault, f
 			c.w.t.Errorf("%s was refused: %s %v", what, refused.Code, err)
 			return false
 		}
-		if !c.pause(between(0, 200*time.Millisecond)) {
+		if !c.pause(c.between(0, 200*time.Millisecond)) {
 			return false
 		}
 	}
 }
 
-func (c *campaign) anyNode() *process {
+func (c actor) anyNode() *process {
 	ids := c.w.ids()
-	return c.w.node(ids[mathrand.IntN(len(ids))])
+	return c.w.node(ids[c.dice.IntN(len(ids))])
 }
 
-func (c *campaign) suspendAndResume(name fsm.KeyName) {
+func (c actor) suspendAndResume(name fsm.KeyName) {
 	change := func(a fsm.Action) bool {
 		acknowledged := c.o.ordering("key/"+string(name), a == fsm.ActionSuspend)
 		done := c.order(string(a)+" "+string(name), func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
@@ -325,9 +331,9 @@ func (c *campaign) suspendAndResume(name fsm.KeyName) {
 		}
 		return done
 	}
-	for c.pause(between(0, 2*time.Second)) && change(fsm.ActionSuspend) {
+	for c.pause(c.between(0, 2*time.Second)) && change(fsm.ActionSuspend) {
 		c.o.acknowledged("key/" + string(name))
-		if !c.pause(between(0, 4*time.Second)) {
+		if !c.pause(c.between(0, 4*time.Second)) {
 			return
 		}
 		c.o.lifting("key/" + string(name))
@@ -338,10 +344,10 @@ func (c *campaign) suspendAndResume(name fsm.KeyName) {
 }
 
 // employAndDismiss gives a user a new certificate and takes the role away again.
-func (c *campaign) employAndDismiss() {
+func (c actor) employAndDismiss() {
 	for {
 		serial, ok := c.employ()
-		if !ok || !c.pause(between(0, 3*time.Second)) {
+		if !ok || !c.pause(c.between(0, 3*time.Second)) {
 			return
 		}
 		dismissed := c.order("dismiss "+user, func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
@@ -353,13 +359,13 @@ func (c *campaign) employAndDismiss() {
 		}
 		c.o.acknowledged("certificate/" + serial)
 		c.met.add(orderDismissed)
-		if !c.pause(between(0, 3*time.Second)) { // the old certificate goes on being tried
+		if !c.pause(c.between(0, 3*time.Second)) { // the old certificate goes on being tried
 			return
 		}
 	}
 }
 
-func (c *campaign) employ() (serial string, ok bool) {
+func (c actor) employ() (serial string, ok bool) {
 	var credential fsm.Credential
 	var q members.CertificateRequest
 	ok = c.order("employ "+user, func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
@@ -379,7 +385,7 @@ func (c *campaign) employ() (serial string, ok bool) {
 }
 
 // guardTheSeal unseals what has restarted, and orders the whole cluster to seal now and then.
-func (c *campaign) guardTheSeal() {
+func (c actor) guardTheSeal() {
 	for i := 1; c.pause(2 * time.Second); i++ {
 		if i%8 == 0 {
 			if !c.order("seal", func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
@@ -390,17 +396,17 @@ func (c *campaign) guardTheSeal() {
 			}
 			c.o.acknowledged("cluster")
 			c.met.add(orderSeal)
-			if !c.pause(between(0, 4*time.Second)) {
+			if !c.pause(c.between(0, 4*time.Second)) {
 				return
 			}
 			c.o.lifting("cluster")
 		}
-		c.unsealAll()
+		c.aside().unsealAll()
 	}
 }
 
 // unsealAll gives shares through whatever node takes them; who cannot be reached is unsealed another time.
-func (c *campaign) unsealAll() {
+func (c actor) unsealAll() {
 	sealed := false
 	for _, p := range c.w.live() {
 		sealed = sealed || p.sealed()
@@ -426,6 +432,7 @@ func (c *campaign) report(t *testing.T, found []release) {
 // TestNothingIsReleasedAgainstAnAcknowledgedRestriction is the promise of linearizable revocation, under everything that a
 // network and a crash can do.
 func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
+	t.Parallel()
 	kinds := map[string]struct {
 		size       int
 		persistent bool // a restarted node is back with its keys at once
@@ -435,18 +442,23 @@ func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
 		"3 nodes with persistent masters": {3, true, 2 * time.Minute},
 		"5 nodes":                         {5, false, fullLength},
 	}
-	if raceDetector && !long() {
-		delete(kinds, "5 nodes") // the dearest by far, and it runs at its full length without the detector
+	if (raceDetector || testing.Short()) && !long() {
+		delete(kinds, "5 nodes") // the slowest by far; it runs at its full length without the detector
+	}
+	if testing.Short() && !long() {
+		delete(kinds, "3 nodes with persistent masters")
 	}
 	for name, c := range kinds {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			var done effort
+			rounds := seed.Rand(t)
 			share := longEffort(t)
 			share.operations, share.faults = share.operations/uint64(len(kinds))+1, share.faults/uint64(len(kinds))+1
 			for round := 0; round == 0 || long() && (done.operations < share.operations || done.faults < share.faults); round++ {
 				inWorld(t, func(w *world) {
 					w.persistent = c.persistent
-					run := runCampaign(w, c.size, campaignLength(c.length))
+					run := runCampaign(w, rounds.Uint64(), c.size, campaignLength(c.length))
 					run.report(t, run.o.violations())
 					run.linearizable(t)
 					if run.tooLittle() {

@@ -20,6 +20,7 @@ import (
 
 // TestClientsWaitForACertificate: a node that has just joined has none that clients would take. They wait for it, though not for long.
 func TestClientsWaitForACertificate(t *testing.T) {
+	t.Parallel()
 	authority, err := pki.NewAuthority("c", signer(t), time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -67,6 +68,7 @@ func TestClientsWaitForACertificate(t *testing.T) {
 
 // TestTheLaterCertificateIsShown: a state from before what the file has is older, whatever follows is not, though it may begin earlier, as after clocks that were ahead.
 func TestTheLaterCertificateIsShown(t *testing.T) {
+	t.Parallel()
 	token, err := soft.Create(filepath.Join(t.TempDir(), "token"), pin, cheap)
 	if err != nil {
 		t.Fatal(err)
@@ -137,6 +139,7 @@ func signer(t *testing.T) *ecdsa.PrivateKey {
 
 // TestTheAuthorityAfterTheFirstUnseal: whoever asks at once gets the vault's own, because he gives it to everybody.
 func TestTheAuthorityAfterTheFirstUnseal(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		w.genesis(first)

@@ -37,6 +37,7 @@ func TestClocksThatAllJump(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	const jump = 300 * 24 * time.Hour // within the life of certificates
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
@@ -123,6 +124,7 @@ func TestAClusterThatWasOff(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for _, c := range []struct {
 		name      string
 		idle, off time.Duration
@@ -133,6 +135,7 @@ func TestAClusterThatWasOff(t *testing.T) {
 		{"for a night after an idle week", 7 * 24 * time.Hour, 12 * time.Hour, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				pass, request := w.epochs()
 				first := w.unsealed(3)
@@ -164,6 +167,7 @@ func TestALogThatIsAheadIsToldOf(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	const off = 15 * time.Minute
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
@@ -203,6 +207,7 @@ func TestALogThatIsAheadIsToldOf(t *testing.T) {
 // TestNodesHaveValidCertificatesAfterAnOutage: the cluster doubts its clocks after two months, and who is to say that they are right is a client. So what nodes show
 // clients goes by the clocks on which they agree.
 func TestNodesHaveValidCertificatesAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	const off = 60 * 24 * time.Hour
 	inWorld(t, func(w *world) {
 		pass, _ := w.epochs()
@@ -231,8 +236,10 @@ func TestClocksThatWereWrongForAMinute(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for name, off := range map[string]time.Duration{"ahead": 11 * 24 * time.Hour, "behind": -60 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				ahead := w.jumping()
 				w.unsealed(3)
@@ -266,6 +273,7 @@ func TestClocksThatWereWrongForAMinute(t *testing.T) {
 
 // TestOneClockThatIsWrong is in the node's status, whether the node leads or not, and the node still knows what time it is.
 func TestOneClockThatIsWrong(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var ahead sync.Map // fsm.NodeID → time.Duration
 		w.alter = func(p *process, c *vault.Config) {
@@ -303,6 +311,7 @@ func TestOneClockThatIsWrong(t *testing.T) {
 
 // TestAClusterThatWasOffForLongerThanCertificatesLast: no administrator is left, and the cluster goes by the time of before. Custodians appoint one by the time that it is, and he confirms that.
 func TestAClusterThatWasOffForLongerThanCertificatesLast(t *testing.T) {
+	t.Parallel()
 	const off = 400 * 24 * time.Hour
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()

@@ -10,6 +10,7 @@ import (
 )
 
 func TestWarnsOfClockSourcesThatStopWithTheGuest(t *testing.T) {
+	t.Parallel()
 	for source, warned := range map[string]bool{"kvm-clock\n": true, "tsc\n": false, "": false} {
 		root, out := t.TempDir(), &bytes.Buffer{}
 		if source != "" {

@@ -15,6 +15,7 @@ import (
 
 // TestTranslate: what the consensus says, in the words on which vault decides whether to try again.
 func TestTranslate(t *testing.T) {
+	t.Parallel()
 	meanings := []error{control.ErrNotLeader, control.ErrOutcomeUnknown, control.ErrUnavailable}
 	for _, c := range []struct{ err, want error }{
 		{cluster.ErrNotLeader, control.ErrNotLeader},
@@ -49,6 +50,7 @@ func TestTranslate(t *testing.T) {
 }
 
 func TestTranslatePending(t *testing.T) {
+	t.Parallel()
 	var got *control.PendingError
 	err := translate(fmt.Errorf("waiting: %w", &cluster.PendingError{Index: 7, Pending: []cluster.NodeID{"n2", "n3"}, Cause: context.DeadlineExceeded}))
 	if !errors.As(err, &got) {

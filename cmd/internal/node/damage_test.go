@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
@@ -63,6 +64,7 @@ func copyAny(from, to string) error {
 
 // copyNode copies a data directory without its reserve, which is large and holds nothing.
 func copyNode(from, to string) error {
+	synctest.Wait() // the node may be running; see copyDisk
 	entries, err := os.ReadDir(from)
 	err = errors.Join(err, os.MkdirAll(to, 0o700))
 	for _, e := range entries {
@@ -86,6 +88,7 @@ func TestDisksThatLie(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.files, w.persistent = true, true
 		w.tune = func(c *cluster.Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 8, 4, time.Second }

@@ -21,6 +21,7 @@ func TestDestroyedMeansGoneOnSoftHSM(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	tpmState := t.TempDir()
 	stopTPM, err := swtpm.Start(t.Context(), tpmState)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
@@ -82,6 +83,7 @@ func (c calendar) destroyed(limit time.Duration, name fsm.KeyName, public []byte
 }
 
 func TestDestroyedMeansGone(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) { w.destroyedMeansGone() })
 }
 
@@ -100,6 +102,7 @@ func (w *world) destroyedMeansGone() {
 	public, kept := c.doom("doomed", 7), mustKey(first, "kept").Versions[0].PublicKey
 	w.create(first, "later", hsm.ECDSAP256)
 	time.Sleep(5 * time.Second) // of the bubble's clock
+	synctest.Wait()             // a snapshot may be due at the same instant
 
 	image := t.TempDir() // of all disks, before the destruction
 	for _, p := range w.live() {
@@ -182,8 +185,10 @@ func TestTheLeaderDiesInADestruction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for _, step := range []string{"before begin", "after begin", "before end", "after end"} {
 		t.Run(step, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				c := w.withDays()
 				w.tune = func(c *cluster.Config) { c.EraseEvery = time.Second } // a roll may begin between the two
@@ -213,6 +218,10 @@ func TestTheLeaderDiesInADestruction(t *testing.T) {
 
 // TestADeviceIsGoneInADestruction, for a minute and in the middle of its roll. Its node serves and obeys meanwhile.
 func TestADeviceIsGoneInADestruction(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		c := w.withDays()
 		var back atomic.Bool
@@ -245,6 +254,7 @@ func TestADeviceIsGoneInADestruction(t *testing.T) {
 
 // TestAnAbsentNodeErasesBeforeItServes, whether it was off or cut off, and although it has rolled a moment before.
 func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		c := w.withDays()
 		w.tune = func(c *cluster.Config) {
@@ -291,6 +301,7 @@ func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
 
 // TestDestructionsShareRolls: the first is erased at once. Two more wait for the next roll, and no longer than the setting says.
 func TestDestructionsShareRolls(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		const every = time.Minute
 		c := w.withDays()
@@ -316,6 +327,7 @@ func TestDestructionsShareRolls(t *testing.T) {
 
 // TestNodesComeAndGoInADestruction: n1 leads, and cannot erase yet. So it sends the key to a node that joins, and to one that lost its disk after its receipt. n3 leaves.
 func TestNodesComeAndGoInADestruction(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		c := w.withDays()
 		var back atomic.Bool

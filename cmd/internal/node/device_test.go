@@ -36,6 +36,7 @@ func (o otherRelease) Capabilities() []hsm.Capability {
 // TestANodeDescribesItsDevice: after a restart with another release of its HSM the cluster knows what the node can do, and refuses
 // a key that it could not use, with the node and the device's words; when the algorithm is back it may be used again.
 func TestANodeDescribesItsDevice(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.alter = func(p *process, vc *vault.Config) {

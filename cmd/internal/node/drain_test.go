@@ -63,6 +63,7 @@ func (w *world) wipe(id fsm.NodeID) error {
 // TestADrainedNodeSignsNothing: from the acknowledgement on, whatever lease it holds; and it serves again
 // when it is told to.
 func TestADrainedNodeSignsNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		names := []fsm.KeyName{"leased", "available"}
@@ -106,6 +107,7 @@ func TestADrainedNodeSignsNothing(t *testing.T) {
 
 // TestALostNodeIsDrained: acknowledged when its lease has run out, and not before.
 func TestALostNodeIsDrained(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -134,6 +136,7 @@ func TestALostNodeIsDrained(t *testing.T) {
 
 // TestTheLastNodeStays: it is refused for that reason, at once, and not sent to another node.
 func TestTheLastNodeStays(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := w.unsealed(1)
 		var refused *control.Refused
@@ -145,12 +148,17 @@ func TestTheLastNodeStays(t *testing.T) {
 
 // TestARemovedNode: follower, leader and a dead one. It leaves raft, signs nothing, and may come again with a new token only.
 func TestARemovedNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	for name, pick := range map[string]func(w *world) *process{
 		"follower": func(w *world) *process { return w.followers()[0] },
 		"leader":   func(w *world) *process { return w.leader() },
 		"dead":     func(w *world) *process { p := w.followers()[0]; w.kill(p.id); return p },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				first := w.unsealed(4)
 				w.create(first, "pay", hsm.Ed25519)
@@ -198,6 +206,7 @@ func TestARemovedNode(t *testing.T) {
 // TestADrainedNodeRestsOnNoLease: nobody waits for one that it may still have, because a new leader does not know of it. So it answers by what
 // the leader had committed, or not at all, also where no private key is used.
 func TestADrainedNodeRestsOnNoLease(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var kept atomic.Pointer[lease.Lease] // that its withdrawal has not reached
 		w.alter = func(p *process, c *vault.Config) {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"io"
-	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,62 +76,70 @@ const brief = 15 * time.Second
 
 // unruly gives each process a clock within the tolerance, most often at one of its ends, and makes logs so short that whoever was away
 // gets a snapshot.
-func unruly(c *cluster.Config) {
-	rate := []float64{0.9, 1.1, 0.9 + 0.2*mathrand.Float64()}[mathrand.IntN(3)]
-	c.Clock = skewed{time.Now().Add(-time.Duration(mathrand.Int64N(int64(time.Hour)))), rate}
-	if mathrand.IntN(2) == 0 { // and another clock, of another kind, that nobody would say disagrees
-		c.BootClock = skewed{time.Now().Add(-time.Duration(mathrand.Int64N(int64(time.Hour)))), 0.9 + 0.2*mathrand.Float64()}
+func (c actor) unruly(cfg *cluster.Config) {
+	rate := []float64{0.9, 1.1, 0.9 + 0.2*c.dice.Float64()}[c.dice.IntN(3)]
+	cfg.Clock = skewed{time.Now().Add(-c.between(0, time.Hour)), rate}
+	if c.dice.IntN(2) == 0 { // and another clock, of another kind, that nobody would say disagrees
+		cfg.BootClock = skewed{time.Now().Add(-c.between(0, time.Hour)), 0.9 + 0.2*c.dice.Float64()}
 	}
-	c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 60, 15, 5*time.Second
+	cfg.SnapshotThreshold, cfg.TrailingLogs, cfg.SnapshotInterval = 60, 15, 5*time.Second
 }
 
 // fault is what is done to a node, the leader most often.
 type fault struct {
 	name string
-	make func(*campaign, fsm.NodeID)
+	make func(actor, fsm.NodeID)
 }
 
 func faults() []fault {
 	return []fault{
-		{"isolated", func(c *campaign, victim fsm.NodeID) { c.w.isolate(victim); c.recover() }},
-		{"not heard", (*campaign).mute},
-		{"not hearing", (*campaign).deafen},
-		{"link cut", (*campaign).cutOne},
-		{"killed", (*campaign).kill},
-		{"cloned", (*campaign).clone},
-		{"slow answers", (*campaign).slow},
-		{"frozen", (*campaign).freeze},
-		{"frozen and lost", (*campaign).stun},
-		{"leader handed over", (*campaign).transfer},
-		{"membership", (*campaign).reorganise},
+		{"isolated", func(c actor, victim fsm.NodeID) { c.w.isolate(victim); c.recover() }},
+		{"not heard", actor.mute},
+		{"not hearing", actor.deafen},
+		{"link cut", actor.cutOne},
+		{"killed", actor.kill},
+		{"cloned", actor.clone},
+		{"slow answers", actor.slow},
+		{"frozen", actor.freeze},
+		{"frozen and lost", actor.stun},
+		{"leader handed over", actor.transfer},
+		{"membership", actor.reorganise},
 	}
 }
 
 // disturb is the faults: one at a time, with pauses in which everything may recover. They come like cards of a deck, so that none is left out.
-func (c *campaign) disturb() {
+func (c actor) disturb() {
 	defer c.w.heal()
 	var deck []fault
-	for c.pause(between(500*time.Millisecond, 3*time.Second)) {
+	for c.pause(c.between(500*time.Millisecond, 3*time.Second)) {
+		// To lose a node that does not know that keys have moved matters most. This fault comes on top of the deck, because the cluster's
+		// progress decides when it is due.
+		for extra := c.aside(); c.moves.about() && extra.dice.IntN(2) == 0; {
+			extra.inflict(fault{"frozen and lost", actor.stun})
+			if !extra.pause(extra.between(500*time.Millisecond, 3*time.Second)) {
+				return
+			}
+		}
 		if len(deck) == 0 {
 			deck = faults()
-			mathrand.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			c.dice.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
-		f := deck[0]
-		if c.moves.about() && mathrand.IntN(2) == 0 { // to lose who does not know that keys have moved matters most
-			f = fault{"frozen and lost", (*campaign).stun}
-		} else {
-			deck = deck[1:]
-		}
-		c.faults.Add(1)
-		f.make(c, c.victim())
-		c.met.add(f.name)
+		c.inflict(deck[0])
+		deck = deck[1:]
 	}
 }
 
-func (c *campaign) victim() fsm.NodeID {
+func (c actor) inflict(f fault) {
+	c.note(f.name)
+	c.faults.Add(1)
+	f.make(c.aside(), c.aside().victim())
+	c.met.add(f.name)
+}
+
+func (c actor) victim() fsm.NodeID {
 	live := c.w.live()
-	victim := live[mathrand.IntN(len(live))]
-	if mathrand.IntN(2) == 0 { // the leader matters most
+	victim := live[c.dice.IntN(len(live))]
+	if c.dice.IntN(2) == 0 { // the leader matters most
 		for _, p := range live {
 			if p.cluster.IsLeader() {
 				victim = p
@@ -142,13 +149,13 @@ func (c *campaign) victim() fsm.NodeID {
 	return victim.id
 }
 
-func (c *campaign) recover() {
-	c.pause(between(200*time.Millisecond, 8*time.Second))
+func (c actor) recover() {
+	c.pause(c.between(200*time.Millisecond, 8*time.Second))
 	c.w.heal()
 }
 
 // mute: it hears and is not heard.
-func (c *campaign) mute(victim fsm.NodeID) {
+func (c actor) mute(victim fsm.NodeID) {
 	for _, id := range c.w.ids() {
 		c.w.cut(victim, id)
 	}
@@ -156,47 +163,47 @@ func (c *campaign) mute(victim fsm.NodeID) {
 }
 
 // deafen: it is heard and does not hear.
-func (c *campaign) deafen(victim fsm.NodeID) {
+func (c actor) deafen(victim fsm.NodeID) {
 	for _, id := range c.w.ids() {
 		c.w.cut(id, victim)
 	}
 	c.recover()
 }
 
-func (c *campaign) cutOne(victim fsm.NodeID) {
+func (c actor) cutOne(victim fsm.NodeID) {
 	ids := c.w.ids()
-	c.w.cut(victim, ids[mathrand.IntN(len(ids))])
+	c.w.cut(victim, ids[c.dice.IntN(len(ids))])
 	c.recover()
 }
 
-func (c *campaign) kill(victim fsm.NodeID) {
+func (c actor) kill(victim fsm.NodeID) {
 	c.w.kill(victim)
-	c.pause(between(0, 6*time.Second))
+	c.pause(c.between(0, 6*time.Second))
 	c.w.restart(victim)
 }
 
 // slow delays the answers to a node and then cuts its requests: what is under way arrives when nobody expects it any more.
-func (c *campaign) slow(victim fsm.NodeID) {
+func (c actor) slow(victim fsm.NodeID) {
 	ids := c.w.ids()
-	delay := between(100*time.Millisecond, 1500*time.Millisecond)
+	delay := c.between(100*time.Millisecond, 1500*time.Millisecond)
 	for _, id := range ids {
 		if id != victim {
 			c.w.net.Delay(string(id), string(victim), delay)
 			defer c.w.net.Delay(string(id), string(victim), 0)
 		}
 	}
-	c.pause(between(0, time.Second))
+	c.pause(c.between(0, time.Second))
 	for _, id := range ids {
 		c.w.cut(victim, id)
 	}
-	c.pause(between(time.Second, 6*time.Second))
+	c.pause(c.between(time.Second, 6*time.Second))
 	c.w.heal()
 }
 
 // freeze stops a node's state machine for a while. Its raft goes on, and so does its lease.
-func (c *campaign) freeze(victim fsm.NodeID) {
+func (c actor) freeze(victim fsm.NodeID) {
 	c.stop(victim)
-	c.pause(between(200*time.Millisecond, 6*time.Second))
+	c.pause(c.between(200*time.Millisecond, 6*time.Second))
 	c.goOn(victim)
 }
 
@@ -206,20 +213,20 @@ func (c *campaign) goOn(victim fsm.NodeID) { c.stunned.Store(false); c.w.gates[v
 
 // stun stops a node's state machine and then cuts it off: what it has said to keep from it keeps from, and of all else that was ordered
 // meanwhile it knows nothing, as long as its lease lasts.
-func (c *campaign) stun(victim fsm.NodeID) {
-	if all := c.w.followers(); len(all) > 0 && mathrand.IntN(4) > 0 { // without its leader the others would order nothing
-		victim = all[mathrand.IntN(len(all))].id
+func (c actor) stun(victim fsm.NodeID) {
+	if all := c.w.followers(); len(all) > 0 && c.dice.IntN(4) > 0 { // without its leader the others would order nothing
+		victim = all[c.dice.IntN(len(all))].id
 	}
 	c.stop(victim)
-	c.pause(between(500*time.Millisecond, 4*time.Second))
+	c.pause(c.between(500*time.Millisecond, 4*time.Second))
 	c.w.isolate(victim)
-	c.pause(between(2*time.Second, 10*time.Second))
+	c.pause(c.between(2*time.Second, 10*time.Second))
 	c.goOn(victim) // what raft had handed over before is applied now
 	c.recover()
 }
 
 // transfer makes the leader hand over; who leads by then, if anybody, decides.
-func (c *campaign) transfer(fsm.NodeID) {
+func (c actor) transfer(fsm.NodeID) {
 	ctx, cancel := context.WithTimeout(c.ctx, 2*time.Second)
 	defer cancel()
 	for _, p := range c.w.live() {

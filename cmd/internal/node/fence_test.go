@@ -13,6 +13,7 @@ import (
 // TestAFenceNeedsNoApply: a node whose state machine stands still keeps from the key at once, so nobody waits for its lease to end. It
 // goes on with its other keys.
 func TestAFenceNeedsNoApply(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

@@ -87,6 +87,7 @@ func TestOldEventsLeaveTheNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune, w.persistent = compacting, true
 		w.shortening(keepEvents, "n1", "n2", "n3", "n4")
@@ -179,6 +180,10 @@ func TestOldEventsLeaveTheNodes(t *testing.T) {
 
 // TestOneNodeDropsNothing, though it says that its archive has all. A node without the setting keeps its events when the others agree.
 func TestOneNodeDropsNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.alter = func(p *process, c *vault.Config) {
 			if p.id == "n1" {
@@ -198,6 +203,7 @@ func TestOneNodeDropsNothing(t *testing.T) {
 
 // TestARestoreKnowsOfTheFloor: a key is compromised after a backup, and that event leaves the node. Then another one is.
 func TestARestoreKnowsOfTheFloor(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.shortening(keepEvents, "n1")
 		first := w.unsealed(1)
@@ -278,6 +284,7 @@ func TestARestoreKnowsOfTheFloor(t *testing.T) {
 
 // TestEventsStayBesideABackup: what was revoked since the last scheduled backup is read from the node's log.
 func TestEventsStayBesideABackup(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.shortening(time.Second, "n1")
 		w.backups = map[fsm.NodeID]config.Backup{"n1": {Directory: t.TempDir(), Every: time.Hour, Keep: 2}}
@@ -293,6 +300,7 @@ func TestEventsStayBesideABackup(t *testing.T) {
 
 // TestAKeyIsDestroyedAboveAFloor: its order has left all disks, the witness's too, when the storage keys roll. The nodes start again after that.
 func TestAKeyIsDestroyedAboveAFloor(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		c := w.withDays()
 		w.witness = "n3"
@@ -328,6 +336,7 @@ func (s *slowly) Write(b []byte) (int, error) {
 
 // TestEventsStayWhileABackupIsWritten: a large state takes a minute, and the log is read after it, from that state's floor on.
 func TestEventsStayWhileABackupIsWritten(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.shortening(time.Second, "n1")
 		first := w.unsealed(1)

@@ -17,6 +17,7 @@ import (
 
 // TestASnapshotErasesNothing: a stolen leader sends a state whose floor nobody has signed for. No node has an archive.
 func TestASnapshotErasesNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

@@ -140,6 +140,7 @@ func certificate(t *testing.T, path string) *x509.Certificate {
 }
 
 func TestFound(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	files := p.founded()
 	if _, err := tls.LoadX509KeyPair(files.Certificate, files.Key); err != nil {
@@ -174,6 +175,7 @@ func TestFound(t *testing.T) {
 
 // TestFoundTwice changes nothing, wherever the second one's files would go.
 func TestFoundTwice(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	p.founded()
 	before, first := p.contents(), p.out
@@ -195,6 +197,7 @@ func TestFoundTwice(t *testing.T) {
 // TestFoundOverwritesNothing and has done nothing when it refuses: a cluster whose administrator's certificate could not be written
 // would be nobody's.
 func TestFoundOverwritesNothing(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"root.key", "root.crt", "ca.crt"} {
 		t.Run(name, func(t *testing.T) {
 			p := newPlace(t)
@@ -214,6 +217,7 @@ func TestFoundOverwritesNothing(t *testing.T) {
 
 // TestFoundHandsTheKeyToAPipe, which stays one, also when the founding fails.
 func TestFoundHandsTheKeyToAPipe(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	path := filepath.Join(p.out, "root.key")
 	must(t, errors.Join(os.MkdirAll(p.out, 0o700), unix.Mkfifo(path, 0o600)))
@@ -232,6 +236,7 @@ func TestFoundHandsTheKeyToAPipe(t *testing.T) {
 }
 
 func TestFoundRefuses(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*place)
 		admin  string
@@ -275,6 +280,7 @@ func must(t testing.TB, err error) {
 
 // TestAnInterruptedFoundingIsTakenUp wherever it ended; its token is kept, and opened with the same PIN.
 func TestAnInterruptedFoundingIsTakenUp(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	serial := p.serial()
 	if err := p.start(); !errors.Is(err, datadir.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") {
@@ -300,6 +306,7 @@ func TestAnInterruptedFoundingIsTakenUp(t *testing.T) {
 
 // TestTheMembershipComesLast: until it is there the founding can be repeated, so all else must be there before it.
 func TestTheMembershipComesLast(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	full := errors.New("disk full")
 	key := newECKey(t)
@@ -319,6 +326,7 @@ func TestTheMembershipComesLast(t *testing.T) {
 }
 
 func TestAMembershipMustBeWhole(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	p.founded()
 	whole := p.contents()[p.file("membership.json")]
@@ -346,6 +354,7 @@ func TestAMembershipMustBeWhole(t *testing.T) {
 }
 
 func TestANodeKeepsItsName(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	p.founded()
 	p.cfg.Node = "n2"
@@ -355,6 +364,7 @@ func TestANodeKeepsItsName(t *testing.T) {
 }
 
 func TestAStartBeforeTheFounding(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	err := p.start()
 	if !errors.Is(err, datadir.ErrNoCluster) || !strings.Contains(err.Error(), "conclave init") || !strings.Contains(err.Error(), "join.token_file") {
@@ -367,6 +377,7 @@ func TestAStartBeforeTheFounding(t *testing.T) {
 
 // TestJoiningNeedsItsOwnToken: every mistake with the token is found before anything is sent.
 func TestJoiningNeedsItsOwnToken(t *testing.T) {
+	t.Parallel()
 	token := members.JoinToken{ShownToken: members.ShownToken{
 		Cluster: "c1", Node: "n2", ID: "id", Secret: bytes.Repeat([]byte{7}, 32), Doors: []members.Door{{Addr: "127.0.0.1:1", Key: make([]byte, 32)}},
 	}}
@@ -407,6 +418,7 @@ func TestJoiningNeedsItsOwnToken(t *testing.T) {
 
 // TestCredentialsVerifyEachOther: what Found writes is what a client needs to verify the node that it founded.
 func TestCredentialsVerifyEachOther(t *testing.T) {
+	t.Parallel()
 	p := withToken(t)
 	files := p.founded()
 	admin, ca := certificate(t, files.Certificate), certificate(t, files.CA)

@@ -96,6 +96,10 @@ func fill(t *testing.T, dir string) {
 // TestFullDisks: replicas grow alike, so all disks are full together. Keys are used and taken out of use all the same, nothing is added, and when there is
 // space again everything goes on by itself.
 func TestFullDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	withMounts(t, func(t *testing.T) {
 		disks := mountDisks(t, 3)
 		inWorld(t, func(w *world) {
@@ -219,6 +223,7 @@ func TestARunawayWriter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	withMounts(t, func(t *testing.T) {
 		disks := mountDisks(t, 3)
 		inWorld(t, func(w *world) {

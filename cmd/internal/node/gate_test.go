@@ -36,6 +36,7 @@ func (nothing) Permit(hsm.Algorithm) error { return hsm.ErrUnsupported }
 // TestPublicHalvesPassTheGate: what the setting fips forbids is not computed by the way around the token either, and what it permits is, on
 // the same node and on others.
 func TestPublicHalvesPassTheGate(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var n2 atomic.Pointer[guarded]
 		w.alter = func(p *process, c *vault.Config) {

@@ -27,6 +27,7 @@ func (s *sitting) aborted(reason string) {
 
 // TestAMismatchingRevealAborts: a value that is not the committed one could have been chosen after the others were known.
 func TestAMismatchingRevealAborts(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		s := w.convene(first, 0)
@@ -48,6 +49,7 @@ func TestAMissingRevealEndsWithTheCeremonysTime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		s := w.convene(first, time.Minute)
@@ -68,6 +70,7 @@ func TestAMissingRevealEndsWithTheCeremonysTime(t *testing.T) {
 
 // TestADealerThatRestartsAborts: its part of the random was in its memory.
 func TestADealerThatRestartsAborts(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.form(3)
 		s := w.convene(w.node("n2"), 0)
@@ -84,6 +87,7 @@ func TestADealerThatRestartsAborts(t *testing.T) {
 
 // TestOneOfTwoGenesesWins when they are started at the same time through two nodes.
 func TestOneOfTwoGenesesWins(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.form(3)
 		cards := w.appoint()
@@ -115,6 +119,7 @@ func TestOneOfTwoGenesesWins(t *testing.T) {
 // TestTheFirstUnsealEndsWithAnAuthority: only the founder can vouch for the vault's own authority. If it is lost before that, no client believes any node afterwards.
 // So that is done when the last custodian hears that the cluster is open.
 func TestTheFirstUnsealEndsWithAnAuthority(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.genesis(w.form(3))
 		begun := time.Now()
@@ -134,6 +139,7 @@ func TestTheFirstUnsealEndsWithAnAuthority(t *testing.T) {
 
 // TestOneCustodianFillsNoLog by sending a wrong share again and again, and his good one still counts.
 func TestOneCustodianFillsNoLog(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := w.form(1)
 		w.genesis(p)

@@ -136,6 +136,7 @@ func TestWithoutAQuorumOnlyTheNamedDecrypt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		length := 12 * time.Minute
 		if os.Getenv("CONCLAVE_LONG") != "" {
@@ -186,6 +187,7 @@ func TestOnlyItsOwnRestrictionsWaitForAGrace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, 5*time.Minute)
 		n1, n2, n3 := w.node("n1"), w.node("n2"), w.node("n3")
@@ -230,6 +232,7 @@ func TestAGraceOutlastsLeadersAndRestarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var ahead atomic.Int64
 		w.persistent, w.alter = true, func(p *process, c *vault.Config) {
@@ -261,6 +264,10 @@ func TestAGraceOutlastsLeadersAndRestarts(t *testing.T) {
 
 // TestANodeThatIsStoppedOrBackHoldsNothingUp, even if it was killed and comes back sealed.
 func TestANodeThatIsStoppedOrBackHoldsNothingUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(5, time.Hour)
 		first := w.node("n1")
@@ -294,6 +301,7 @@ func TestACopyOfANodeDoesNotEndItsGrace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		g := w.graced(3, 2*time.Minute)
@@ -310,6 +318,7 @@ func TestALostMachineIsReplacedWhileItMayDecrypt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, 3*time.Minute)
 		first, old := w.node("n1"), w.node("n3")
@@ -333,6 +342,7 @@ func TestALostMachineIsReplacedWhileItMayDecrypt(t *testing.T) {
 
 // TestAWallClockThatIsAheadEndsAGrace: a guest that was frozen finds out by no other. One that is set back lengthens nothing.
 func TestAWallClockThatIsAheadEndsAGrace(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
 		g := w.graced(3, time.Minute)
@@ -360,6 +370,7 @@ func (e *lastExit) Leaves(r guard.Released) { e.Released = r }
 
 // TestAResultThatWaitsDoesNotOutliveItsGrace, and an exception gets none: it needs the lifecycle log.
 func TestAResultThatWaitsDoesNotOutliveItsGrace(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, time.Minute)
 		n1, n3 := w.node("n1"), w.node("n3")
@@ -395,6 +406,7 @@ func TestWithoutSuchAClassNothingIsWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	quiet := func(w *world) {
 		time.Sleep(2 * time.Minute) // of the bubble's clock: for the reports of uses, and their anchors
 		before := w.leader().replica.Applied()

@@ -34,8 +34,10 @@ func (g *graced) v1(p *process, method, path, body string) int {
 
 // Vault's clients repeat a 5xx by themselves.
 func TestARepeatedSettingOfVaultsIsNotAcknowledgedWhileItIsHeld(t *testing.T) {
+	t.Parallel()
 	for name, call := range map[string][3]string{"config": {"PUT", "keys/etcd/config", `{"min_decryption_version":2}`}, "delete": {"DELETE", "keys/etcd", ""}} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				g := w.graced(3, time.Hour)
 				n1, n3 := w.node("n1"), w.node("n3")
@@ -54,6 +56,7 @@ func TestARepeatedSettingOfVaultsIsNotAcknowledgedWhileItIsHeld(t *testing.T) {
 }
 
 func TestARestrictionThatIsSaidAgainIsNotAcknowledgedWhileItIsHeld(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, time.Hour)
 		n1, n3 := w.node("n1"), w.node("n3")
@@ -69,6 +72,7 @@ func TestARestrictionThatIsSaidAgainIsNotAcknowledgedWhileItIsHeld(t *testing.T)
 
 // The 504 says "recorded, and in force on every node that can be reached", and the manual that there is no need to repeat it.
 func TestAHeldLeastVersionIsWhollyOrdered(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, time.Hour)
 		n1 := w.node("n1")
@@ -89,6 +93,7 @@ func TestAHeldLeastVersionIsWhollyOrdered(t *testing.T) {
 }
 
 func TestARetiredMasterNamesARemovedNodeThatDecrypts(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, time.Hour)
 		n1, old := w.node("n1"), w.node("n3")

@@ -52,6 +52,7 @@ func (w *world) glob(id fsm.NodeID, pattern ...string) []string {
 // TestDamageIsHealedFromPeers: whatever is done to the log on one node's disk while it runs is found and mended without anybody
 // asking, and what was there is kept.
 func TestDamageIsHealedFromPeers(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		for _, name := range []fsm.KeyName{"a", "b", "c"} {
@@ -87,6 +88,7 @@ func TestDamageIsHealedFromPeers(t *testing.T) {
 // TestARewrittenLogIsAnAlarm: a record that was changed together with its hash and with the tree over it fits by itself. Only the root in the state
 // shows it, and nobody can tell which of the two is right: the node keeps what it has, says so, and serves nothing.
 func TestARewrittenLogIsAnAlarm(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

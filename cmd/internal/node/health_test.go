@@ -27,6 +27,7 @@ func (w *world) wellness(p *process) map[string]bool {
 // TestHealthOfALife follows a node through its states: nobody may take a sealed or a cut off node for a dead one, nor for one that
 // uses keys.
 func TestHealthOfALife(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		becomes := func(p *process, what string, want map[string]bool) {
 			t.Helper()
@@ -59,6 +60,7 @@ func TestHealthOfALife(t *testing.T) {
 
 // TestHealthSpeaksTheStandardProtocol: NOT_FOUND for what it does not know, so that any probe of that protocol can tell.
 func TestHealthSpeaksTheStandardProtocol(t *testing.T) {
+	t.Parallel()
 	if _, err := new(transport.Health).Check(t.Context(), &healthpb.HealthCheckRequest{Service: "other"}); status.Code(err) != codes.NotFound {
 		t.Error(err)
 	}

@@ -97,6 +97,7 @@ func (c *campaign) linearizable(t *testing.T) {
 
 // TestPorcupineJudges: an order and a use that contradict each other, and that do not.
 func TestPorcupineJudges(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		use func(o *oracle, op *operation, order func())
 		ok  bool

@@ -21,6 +21,7 @@ import (
 
 // TestAStrangersRevealEndsNothing: only what a custodian signed can abort a genesis, and only then is it blamed.
 func TestAStrangersRevealEndsNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		dealer := w.form(3)
 		s := w.convene(dealer, 0)
@@ -44,6 +45,7 @@ func TestAStrangersRevealEndsNothing(t *testing.T) {
 
 // TestForgeriesDoNotReachTheLog: what any client may send is tried before it costs a log entry, and what changes nothing costs none.
 func TestForgeriesDoNotReachTheLog(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		bob := w.employ(w.node("n2"), fsm.RoleUser, "bob")
@@ -78,6 +80,7 @@ func TestForgeriesDoNotReachTheLog(t *testing.T) {
 // TestAWrongClockDoesNotMoveTheLog: a leader whose clock is hours ahead stamps by the median of the nodes' clocks, so that requests of
 // clients with right clocks go on.
 func TestAWrongClockDoesNotMoveTheLog(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var ahead atomic.Int64
 		w.alter = func(p *process, c *vault.Config) {
@@ -103,6 +106,7 @@ func TestAWrongClockDoesNotMoveTheLog(t *testing.T) {
 // TestClocksThatWereWrongStopNothingUrgent: all clocks are far ahead for some seconds, somebody says that they are right, and the log's time stays there. With right clocks again
 // a cluster can be sealed and unsealed, and what is stolen taken out of use.
 func TestClocksThatWereWrongStopNothingUrgent(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var ahead atomic.Int64
 		w.alter = func(_ *process, c *vault.Config) {
@@ -134,6 +138,7 @@ func TestClocksThatWereWrongStopNothingUrgent(t *testing.T) {
 // TestAPartitionedNodeDoesNotVouch: without a lease a node says neither that a signature is good without a warning, nor anything to
 // somebody whose role was taken away.
 func TestAPartitionedNodeDoesNotVouch(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		leader := w.leader()
@@ -210,6 +215,7 @@ func administrators(s *fsm.State) (names []string) {
 // TestANodeMakesNobodyAnAdministrator: a thief has a node's disk and PIN. He speaks to the leader as that node, in the name of whoever he likes, and leads when he is elected; and
 // he has what people signed when they issued certificates through that node. But he has no administrator's private key, and that is what a certificate takes.
 func TestANodeMakesNobodyAnAdministrator(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		leader, stolen := w.leader(), w.followers()[0]
@@ -278,6 +284,7 @@ func TestANodeMakesNobodyAnAdministrator(t *testing.T) {
 // TestACertificateKeepsItsEnd: whoever has the authority's key, as each node does, can sign an old certificate anew with another end, for the same serial number and key. It is
 // nobody's; and the one that has ended changes nothing, whatever node vouches for it, except that it takes something out of use.
 func TestACertificateKeepsItsEnd(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		former := w.employFor(time.Minute, w.leader(), fsm.RoleAdministrator, "former")

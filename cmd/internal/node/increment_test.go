@@ -19,6 +19,7 @@ import (
 
 // TestARestoreIncludesTheIncrement, and the restrictions from before and after it.
 func TestARestoreIncludesTheIncrement(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		suspend := func(name fsm.KeyName) {

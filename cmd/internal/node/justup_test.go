@@ -10,6 +10,7 @@ import (
 
 // TestANodeThatHasJustStartedNamesPeopleRightly: until it has caught up, its state may not even have the cluster's id.
 func TestANodeThatHasJustStartedNamesPeopleRightly(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.create(w.unsealed(3), "pay", hsm.Ed25519)
 		w.kill("n3")
@@ -27,6 +28,7 @@ func TestANodeThatHasJustStartedNamesPeopleRightly(t *testing.T) {
 
 // TestSharesAreGivenWhileANodeKnowsNothing: the custodians of a campaign must not depend on one node. It may just have started, and have no roster yet.
 func TestSharesAreGivenWhileANodeKnowsNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		w.kill("n1")

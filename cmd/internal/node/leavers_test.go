@@ -158,6 +158,7 @@ func TestLeaversAtEveryPort(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(5)
 		w.create(first, "pay", hsm.Ed25519)

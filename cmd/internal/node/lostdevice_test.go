@@ -82,6 +82,7 @@ func (w *world) statusOf(id fsm.NodeID) members.NodeStatus {
 
 // TestALostDeviceSealsItsNode: the node says so and refuses, the others serve, and custodians unseal it as after a restart.
 func TestALostDeviceSealsItsNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		device := w.equip()
 		w.create(w.unsealed(3), "pay", hsm.Ed25519)
@@ -115,6 +116,7 @@ func TestALostDeviceSealsItsNode(t *testing.T) {
 
 // TestALostDeviceRestoresItsMaster by itself where the token keeps it.
 func TestALostDeviceRestoresItsMaster(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		device := w.equip()
@@ -131,6 +133,7 @@ func TestALostDeviceRestoresItsMaster(t *testing.T) {
 
 // TestASealOrderDuringALoss is obeyed when the device is back: the kept master of before is not used, and not kept.
 func TestASealOrderDuringALoss(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		device := w.equip()

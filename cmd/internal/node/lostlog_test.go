@@ -30,6 +30,7 @@ func (w *world) images() map[fsm.NodeID]*cluster.Storage {
 // TestALostLogUndoesNoSuspension: of the nodes that had acknowledged a suspension one is away and the other has lost its raft.db, or got an older one. With
 // the third, which had not, it must not make a majority.
 func TestALostLogUndoesNoSuspension(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "victim", hsm.Ed25519)
@@ -65,6 +66,7 @@ func TestALostLogUndoesNoSuspension(t *testing.T) {
 // TestAPoorerClusterIsNotServed: two of three nodes come back from images that are older in everything, so they know of no suspension. The third's own log
 // does, and the third neither serves with them nor forgets it.
 func TestAPoorerClusterIsNotServed(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "victim", hsm.Ed25519)

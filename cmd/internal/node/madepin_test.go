@@ -7,6 +7,7 @@ import (
 
 // TestFoundMakesAPIN where the configuration names a file that is not there, and says so.
 func TestFoundMakesAPIN(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	must(t, os.Remove(p.cfg.HSM.PIN.File))
 	files, err := p.found()

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	mathrand "math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -28,7 +27,7 @@ func (m *membershipFaults) leaves() bool { return m.rounds.Load()%2 == 0 }
 func nodeSubject(id fsm.NodeID) string { return "node/" + string(id) }
 
 // reorganise takes the next step.
-func (c *campaign) reorganise(victim fsm.NodeID) {
+func (c actor) reorganise(victim fsm.NodeID) {
 	m := &c.members
 	switch {
 	case m.busy.Load():
@@ -46,7 +45,7 @@ func (c *campaign) reorganise(victim fsm.NodeID) {
 	}
 }
 
-func (c *campaign) reorder(a members.NodeAction) {
+func (c actor) reorder(a members.NodeAction) {
 	m := &c.members
 	m.busy.Store(true)
 	c.all.Go(func() {
@@ -72,7 +71,7 @@ func (c *campaign) reorder(a members.NodeAction) {
 }
 
 // comeAgain makes the removed node a member again, with its HSM and without anything else. If the campaign ends before, it stays away.
-func (c *campaign) comeAgain(id fsm.NodeID) {
+func (c actor) comeAgain(id fsm.NodeID) {
 	c.w.stop(id)
 	c.w.must(c.w.wipe(id))
 	var invitation members.JoinToken
@@ -102,16 +101,16 @@ func (c *campaign) comeAgain(id fsm.NodeID) {
 }
 
 // insist repeats a call through any live node until one answers; false if the campaign ends before.
-func (c *campaign) insist(call func(context.Context, *process) error) bool {
+func (c actor) insist(call func(context.Context, *process) error) bool {
 	for {
 		live := c.w.live()
 		ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
-		err := call(ctx, live[mathrand.IntN(len(live))])
+		err := call(ctx, live[c.dice.IntN(len(live))])
 		cancel()
 		if err == nil {
 			return true
 		}
-		if !c.pause(between(0, 500*time.Millisecond)) {
+		if !c.pause(c.between(0, 500*time.Millisecond)) {
 			return false
 		}
 	}
@@ -126,6 +125,7 @@ func (c *campaign) endMembership() {
 
 // TestACampaignWaitsToDrainTheLastServingNode: faults can leave all others sealed for a while, and the refusal is right then.
 func TestACampaignWaitsToDrainTheLastServingNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		for _, id := range []fsm.NodeID{"n2", "n3"} {
@@ -137,7 +137,7 @@ func TestACampaignWaitsToDrainTheLastServingNode(t *testing.T) {
 		c := &campaign{w: w, o: newOracle(), ctx: ctx}
 		defer c.all.Wait()
 		defer cancel()
-		c.reorganise("n1")
+		c.as("faults").reorganise("n1")
 		w.never(10*time.Second, "the order ends", func() bool { return !c.members.busy.Load() })
 		w.unseal("n2")
 		w.within(time.Minute, "n1 is drained", func() bool { return len(c.met.missing(orderDrained)) == 0 })

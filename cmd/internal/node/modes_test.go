@@ -17,6 +17,7 @@ import (
 var availableTime = lease.Default().Available
 
 func TestTheClassesAgreeWithTheLeases(t *testing.T) {
+	t.Parallel()
 	if c, _ := fsm.New().State().Classes().Get(fsm.ClassLow); c.LeaseDuration != availableTime {
 		t.Errorf("class %s promises %s, leases last %s", c.Name, c.LeaseDuration, availableTime)
 	}
@@ -28,6 +29,7 @@ func TestAvailableKeysOutliveAPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "dear", hsm.Ed25519)
@@ -95,6 +97,7 @@ func (w *world) insist(p *process, name fsm.KeyName, a fsm.Action) (fsm.Key, err
 
 // TestStrictKeysNeedTheLeader: a class like public-trust answers with what the leader had committed, and on a lost node not at all, lease or not.
 func TestStrictKeysNeedTheLeader(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.dev = true
 		first := w.unsealed(3)
@@ -133,6 +136,7 @@ func TestAFenceDoesNotEndAnOlderLeaving(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		class, _ := first.replica.State().Classes().Get(fsm.ClassLow)
@@ -196,6 +200,7 @@ func TestAFenceDoesNotEndAnOlderLeaving(t *testing.T) {
 // TestALongerLeaseOfAnEarlierTermIsWaitedFor: a node holds a longer lease when the last key for it leaves its class, and the leader changes. It can use the next
 // such key under the same lease, so who suspends that key waits for it.
 func TestALongerLeaseOfAnEarlierTermIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		create := func(name fsm.KeyName) {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	mathrand "math/rand/v2"
 	"sync"
 	"time"
 
@@ -34,24 +33,21 @@ func (m *moves) about() bool {
 	return m.ripe
 }
 
-// any of the keys; none before the first round.
-func (m *moves) any() (fsm.KeyName, bool) {
+// latest returns the keys; none before the first round.
+func (m *moves) latest() []fsm.KeyName {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.keys) == 0 {
-		return "", false
-	}
-	return m.keys[mathrand.IntN(len(m.keys))], true
+	return m.keys
 }
 
-func (c *campaign) changeClasses() {
-	for round := 0; c.pause(between(2*time.Second, 20*time.Second)) && c.moveOut(round); round++ {
+func (c actor) changeClasses() {
+	for round := 0; c.pause(c.between(2*time.Second, 20*time.Second)) && c.moveOut(round); round++ {
 	}
 }
 
 // moveOut has new keys used, takes them out of the longer lease in various ways at about one time, and suspends them before or after. False
 // if the campaign ended before.
-func (c *campaign) moveOut(round int) bool {
+func (c actor) moveOut(round int) bool {
 	class, _ := fsm.New().State().Classes().Get(fsm.ClassLow)
 	class.Name = fmt.Sprintf("edge-%d", round)
 	made := c.order("create class "+class.Name, func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
@@ -63,7 +59,7 @@ func (c *campaign) moveOut(round int) bool {
 		return false
 	}
 	c.moves.set(false, a, b)
-	if !c.pause(between(time.Second, 5*time.Second)) { // nodes ask for the longer lease
+	if !c.pause(c.between(time.Second, 5*time.Second)) { // nodes ask for the longer lease
 		return false
 	}
 	c.moves.set(true)
@@ -73,32 +69,32 @@ func (c *campaign) moveOut(round int) bool {
 		}
 	}
 	c.moves.set(false)
-	stricter := []fsm.LeaseMode{fsm.LeaseLeased, fsm.LeaseStrict}[mathrand.IntN(2)]
+	stricter := []fsm.LeaseMode{fsm.LeaseLeased, fsm.LeaseStrict}[c.dice.IntN(2)]
 	var all sync.WaitGroup
-	for _, f := range []func() bool{
-		func() bool { return c.raiseClass(class, stricter) },
-		func() bool { return c.pause(between(0, 4*time.Second)) && c.endKey(a) },
-		func() bool {
-			if mathrand.IntN(3) == 0 {
+	for i, f := range []func(actor) bool{
+		func(c actor) bool { return c.raiseClass(class, stricter) },
+		func(c actor) bool { return c.pause(c.between(0, 4*time.Second)) && c.endKey(a) },
+		func(c actor) bool {
+			if c.dice.IntN(3) == 0 {
 				return c.endKey(b, orderAvailable) && c.setClass(b)
 			}
-			return c.pause(between(0, time.Second)) && c.setClass(b) && c.endKey(b)
+			return c.pause(c.between(0, time.Second)) && c.setClass(b) && c.endKey(b)
 		},
 	} {
-		all.Go(func() { f() })
+		all.Go(func() { f(c.as("move %d of round %d", i, round)) })
 	}
 	all.Wait()
 	return c.ctx.Err() == nil
 }
 
-func (c *campaign) createIn(class string, name fsm.KeyName) bool {
+func (c actor) createIn(class string, name fsm.KeyName) bool {
 	return c.order("create "+string(name), func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 		_, _, err := v.Keys.Create(ctx, c.w.admin, id, vault.NewKey{Name: name, Class: class, Algorithm: hsm.Ed25519})
 		return err
 	})
 }
 
-func (c *campaign) raiseClass(class fsm.Class, to fsm.LeaseMode) bool {
+func (c actor) raiseClass(class fsm.Class, to fsm.LeaseMode) bool {
 	class.Lease, class.LeaseDuration = to, 0
 	return c.order("raise class "+class.Name, func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 		_, _, err := v.Classes.Update(ctx, c.w.admin, id, class, 0, "")
@@ -106,8 +102,8 @@ func (c *campaign) raiseClass(class fsm.Class, to fsm.LeaseMode) bool {
 	}) && c.met.add(orderRaised)
 }
 
-func (c *campaign) setClass(name fsm.KeyName) bool {
-	class := []string{fsm.ClassStandard, "careful"}[mathrand.IntN(2)]
+func (c actor) setClass(name fsm.KeyName) bool {
+	class := []string{fsm.ClassStandard, "careful"}[c.dice.IntN(2)]
 	return c.order("set class of "+string(name), func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 		_, _, err := v.Keys.Order(ctx, c.w.admin, id, name, fsm.SetKeyClass{Name: name, Class: class, Reason: "campaign"})
 		return err
@@ -115,7 +111,7 @@ func (c *campaign) setClass(name fsm.KeyName) bool {
 }
 
 // endKey suspends a key for good.
-func (c *campaign) endKey(name fsm.KeyName, what ...string) bool {
+func (c actor) endKey(name fsm.KeyName, what ...string) bool {
 	done := c.order("end "+string(name), func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 		_, _, err := v.Keys.Order(ctx, c.w.admin, id, name, fsm.ChangeKey{Name: name, Action: fsm.ActionSuspend, Reason: "campaign"})
 		return err
@@ -128,11 +124,11 @@ func (c *campaign) endKey(name fsm.KeyName, what ...string) bool {
 }
 
 // takeAndGive takes something away, and gives it back after a while.
-func (c *campaign) takeAndGive(subject, what string, take, give func(context.Context, *vault.Vault, fsm.RequestID) error) {
-	for c.pause(between(0, 4*time.Second)) && c.order(what, take) {
+func (c actor) takeAndGive(subject, what string, take, give func(context.Context, *vault.Vault, fsm.RequestID) error) {
+	for c.pause(c.between(0, 4*time.Second)) && c.order(what, take) {
 		c.o.acknowledged(subject)
 		c.met.add(what)
-		if !c.pause(between(0, 4*time.Second)) {
+		if !c.pause(c.between(0, 4*time.Second)) {
 			return
 		}
 		c.o.lifting(subject)
@@ -148,7 +144,7 @@ const (
 )
 
 // dropAndWelcome takes the user off the key's list, whatever certificate he has.
-func (c *campaign) dropAndWelcome() {
+func (c actor) dropAndWelcome() {
 	list := func(users string) func(context.Context, *vault.Vault, fsm.RequestID) error {
 		return func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 			_, _, _, err := v.Keys.Update(ctx, c.w.admin, id, fsm.UpdateKey{Name: userKey, SetLabels: []fsm.Label{{Name: "users", Value: users}}})
@@ -159,7 +155,7 @@ func (c *campaign) dropAndWelcome() {
 }
 
 // spendAndGrant lowers a budget to less than what is spent, so that nothing is left of it.
-func (c *campaign) spendAndGrant() {
+func (c actor) spendAndGrant() {
 	limit := func(n uint64) func(context.Context, *vault.Vault, fsm.RequestID) error {
 		return func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 			_, _, err := v.Keys.SetBudget(ctx, c.w.admin, id, budgetKey, operations(n, 0))

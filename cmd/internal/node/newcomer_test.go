@@ -74,6 +74,7 @@ func (u *usurper) dictate(e fsm.Entry, to ...fsm.NodeID) (obeyed []fsm.NodeID) {
 // TestWhoMerelyJoinedLeadsNobody: a join token is a text that one person carries. Whoever uses it has a machine that all others know; but until custodians have put it into the
 // roster it has no vote, and nobody takes an entry from it. A leader could act as any administrator.
 func TestWhoMerelyJoinedLeadsNobody(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	mathrand "math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -142,10 +141,11 @@ func (o *oracle) released() int {
 type watchedKeys struct {
 	keyuse.Port
 	delay func()
+	macs  *atomic.Uint64
 }
 
 func watched(token hsm.Token, delay func()) guard.KeyUse {
-	return guard.KeysOf(watchedKeys{token.(keyuse.Port), delay})
+	return guard.KeysOf(watchedKeys{token.(keyuse.Port), delay, new(atomic.Uint64)})
 }
 
 func (k watchedKeys) Open(ctx context.Context, w hsm.WrappedKey) (keyuse.Key, error) {
@@ -153,12 +153,13 @@ func (k watchedKeys) Open(ctx context.Context, w hsm.WrappedKey) (keyuse.Key, er
 	if err != nil {
 		return nil, err
 	}
-	return watchedKey{key, k.delay}, nil
+	return watchedKey{key, k.delay, k.macs}, nil
 }
 
 type watchedKey struct {
 	guard.Key
 	delay func()
+	macs  *atomic.Uint64
 }
 
 func (k watchedKey) Sign(ctx context.Context, in hsm.SignInput) ([]byte, error) {
@@ -170,7 +171,7 @@ func (k watchedKey) Sign(ctx context.Context, in hsm.SignInput) ([]byte, error) 
 
 func (k watchedKey) MAC(ctx context.Context, data []byte) ([]byte, error) {
 	mac, err := k.Key.MAC(ctx, data)
-	if mathrand.IntN(1000) == 0 { // there are many of them
+	if k.macs.Add(1)%1000 == 0 { // there are many of them
 		k.delay()
 	}
 	tell(ctx, err)
@@ -186,6 +187,7 @@ func tell(ctx context.Context, err error) {
 
 // TestOracle: the judge itself, at every edge of a window.
 func TestOracle(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		during    func(o *oracle, work func(), leave func())
 		violation bool

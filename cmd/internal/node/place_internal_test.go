@@ -7,6 +7,7 @@ import (
 
 // TestAnImageOfTheDiskIsAnotherPlace: it has the directory's inode and birth time, and its original may be running.
 func TestAnImageOfTheDiskIsAnotherPlace(t *testing.T) {
+	t.Parallel()
 	dir := syscall.Stat_t{Dev: 1, Ino: 7}
 	original := placeName([]byte("one boot"), &dir, "1.0")
 	if placeName([]byte("another"), &dir, "1.0") == original {

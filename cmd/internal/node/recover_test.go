@@ -81,6 +81,7 @@ func (w *world) elect(p *process, name string) {
 
 // TestASurvivorGoesOn: n3 is cut off when a key is revoked; then all are lost but n3. It goes on with what it has, and no key is used before somebody says that it was not revoked.
 func TestASurvivorGoesOn(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -184,6 +185,7 @@ func (w *world) givenUp(ids ...fsm.NodeID) {
 
 // TestTheGivenUpElectNobody: two former nodes start when the new epoch can be reached. They are enough for a leader, and ask first.
 func TestTheGivenUpElectNobody(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.join("n4", w.unsealed(3)) // custodians have not admitted it, and it votes
 		w.serving(4)
@@ -222,6 +224,7 @@ func TestAnOldWordEndsNobody(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -273,6 +276,7 @@ func TestAnOldWordEndsNobody(t *testing.T) {
 
 // TestTwoSurvivorsBecomeOne: two people recover at the same time, each on his machine, and custodians sign for both.
 func TestTwoSurvivorsBecomeOne(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.create(w.unsealed(3), "pay", hsm.Ed25519)
 		w.settled()
@@ -303,8 +307,10 @@ func TestTwoSurvivorsBecomeOne(t *testing.T) {
 
 // TestAnInterruptedRecoveryLeavesOldOrNew: the process ends before or after the moment that decides.
 func TestAnInterruptedRecoveryLeavesOldOrNew(t *testing.T) {
+	t.Parallel()
 	for name, begun := range map[string]bool{"before": false, "after": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				first := w.unsealed(1)
 				w.create(first, "pay", hsm.Ed25519)

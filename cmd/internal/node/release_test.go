@@ -17,6 +17,7 @@ import (
 
 // TestANodeNotesItsFeatureLevel: the note is how an older release recognises the directory, also as --log of a restore.
 func TestANodeNotesItsFeatureLevel(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		saved, _ := w.save(first)

@@ -49,6 +49,7 @@ func (w *world) staysSealed(id fsm.NodeID, why string) {
 }
 
 func TestARollingRestartNeedsNobody(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{2, 3} {
 		inWorld(t, func(w *world) {
 			w.withPeers(size)
@@ -71,6 +72,7 @@ func TestARollingRestartNeedsNobody(t *testing.T) {
 }
 
 func TestTwoRestartTogetherAndAllNeedCustodians(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		w.kill("n1")
@@ -97,6 +99,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for why, order := range map[string]func(*world){
 		"was sealed": func(w *world) {
 			_, err := w.node("n1").vault.Control.Order(w.ctx(), w.admin, request(), fsm.SealCluster{})
@@ -118,6 +121,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 		},
 	} {
 		t.Run(why, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				w.withPeers(3)
 				w.stop("n3")
@@ -139,6 +143,7 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 
 // A node that runs through a drain has a new key afterwards, and what was copied from its disk before opens nothing.
 func TestANodeGetsAnotherRestartKeyAfterADrain(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		path := filepath.Join(w.config("n3").DataDir, datadir.RestartFile)
@@ -162,6 +167,7 @@ func TestANodeGetsAnotherRestartKeyAfterADrain(t *testing.T) {
 
 // A thief with a copy of disk and PIN asks as the node, with a program of his own.
 func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, datadir.RestartFile))
@@ -207,6 +213,7 @@ func TestACopyGetsNoRestartKeyWhileTheNodeIsHeard(t *testing.T) {
 }
 
 func TestADeviceThatIsGoneForAMinuteNeedsNobody(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		device := w.equip()
 		w.withPeers(3)
@@ -221,6 +228,7 @@ func TestADeviceThatIsGoneForAMinuteNeedsNobody(t *testing.T) {
 
 // Who has a copy and can silence the node itself gets the key. The node says so when it is heard again.
 func TestANodeThatWasSilencedTellsOfItsCopy(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		text, err := os.ReadFile(filepath.Join(w.config("n3").DataDir, datadir.RestartFile))
@@ -242,6 +250,7 @@ func TestANodeThatWasSilencedTellsOfItsCopy(t *testing.T) {
 }
 
 func TestAHeartbeatWaitsForNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		boot, began := seal.NewBoot(), time.Now()

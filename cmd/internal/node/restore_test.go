@@ -154,6 +154,7 @@ func (w *world) exportLog(p *process, path string) {
 
 // TestWhatWasRevokedStaysRevoked: after a backup a key is compromised, the end of another one planned, and then an administrator dismissed. One file knows the first two, another one all.
 func TestWhatWasRevokedStaysRevoked(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.create(first, "pay", hsm.Ed25519)
@@ -206,6 +207,7 @@ func TestWhatWasRevokedStaysRevoked(t *testing.T) {
 
 // TestASecondLossForgetsNothing: an epoch began without knowing what was revoked last. Then all is lost, and a backup from before it is restored, with what was revoked since.
 func TestASecondLossForgetsNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.create(first, "pay", hsm.Ed25519)
@@ -235,6 +237,7 @@ func TestASecondLossForgetsNothing(t *testing.T) {
 
 // TestOldDisksAreOnlyRead: two of them have other events at the same place of the log. Both count, the disks stay as they are, and what custodians were not asked about is refused.
 func TestOldDisksAreOnlyRead(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.create(first, "a", hsm.Ed25519)
@@ -298,6 +301,7 @@ func filesIn(t *testing.T, dirs ...string) map[string]string {
 
 // TestNobodyFoundsAClusterWhereOneIsToComeBack: whoever runs the wrong command while custodians answer is told the right one.
 func TestNobodyFoundsAClusterWhereOneIsToComeBack(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		saved, _ := w.save(w.unsealed(1))
 		cfg := w.spare()
@@ -316,6 +320,7 @@ func TestNobodyFoundsAClusterWhereOneIsToComeBack(t *testing.T) {
 
 // TestAnInterruptedRestoreIsRunAgain: whatever stands on the disk by then, the same command finishes it.
 func TestAnInterruptedRestoreIsRunAgain(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		saved, _ := w.save(first)
@@ -338,6 +343,7 @@ func TestAnInterruptedRestoreIsRunAgain(t *testing.T) {
 
 // TestARehearsalSaysWhichKeyDoesNotOpen, and leaves nothing behind, whether it ends well or not.
 func TestARehearsalSaysWhichKeyDoesNotOpen(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.create(first, "pay", hsm.Ed25519)
@@ -379,6 +385,7 @@ func TestARehearsalSaysWhichKeyDoesNotOpen(t *testing.T) {
 
 // TestARestoreAsksForEveryNode: one has joined since the backup was made, and one runs.
 func TestARestoreAsksForEveryNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		saved, restrictions := filepath.Join(t.TempDir(), "a.backup"), filepath.Join(t.TempDir(), "a.restrictions")
@@ -415,6 +422,7 @@ func TestARestoreAsksForEveryNode(t *testing.T) {
 
 // TestARestoreFindsWhoHasJoinedAnew: a node of the backup has other keys by now, and runs with others that the backup does not know.
 func TestARestoreFindsWhoHasJoinedAnew(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		saved, _ := w.save(first)

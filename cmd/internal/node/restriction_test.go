@@ -35,6 +35,7 @@ func (w *world) signs(p *process, name fsm.KeyName) bool {
 // TestARestrictionOutlivesItsCallersPatience: the answer names the node that is waited for, the retry joins the wait, and the log
 // says at the end who was waited for.
 func TestARestrictionOutlivesItsCallersPatience(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -70,6 +71,7 @@ func TestARestrictionOutlivesItsCallersPatience(t *testing.T) {
 
 // TestTheNextLeaderCompletesTheBarrier: the leader dies while a restriction waits for a lost node. Nobody asks again.
 func TestTheNextLeaderCompletesTheBarrier(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(5)
 		w.create(first, "pay", hsm.Ed25519)
@@ -101,6 +103,7 @@ func TestTheNextLeaderCompletesTheBarrier(t *testing.T) {
 
 // TestAnIsolatedLeaderStops: it goes on for its lease and no longer, and never after the others acknowledged a restriction.
 func TestAnIsolatedLeaderStops(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)

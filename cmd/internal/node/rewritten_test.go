@@ -66,6 +66,7 @@ func (w *world) givesNoVerdict(id fsm.NodeID, key fsm.KeyName) {
 // TestARewrittenDiskGetsNoLease: nothing on the node contradicts anything else there, so only the others can tell. As a follower it is refused; as a leader it finds
 // that a majority disagrees, gives nobody a lease, and does not go on leading.
 func TestARewrittenDiskGetsNoLease(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "payments", hsm.Ed25519)

@@ -148,6 +148,7 @@ func (w *world) stock(n int) (same func(*process)) {
 }
 
 func TestTheMasterIsRotatedWhileTheClusterServes(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		same := w.stock(300)
@@ -191,6 +192,7 @@ func TestTheLeaderDiesAtEveryStep(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	stride := uint64(1)
 	if raceDetector {
 		stride = 7
@@ -293,6 +295,7 @@ func (w *world) halfway() (same func(*process), mend func()) {
 }
 
 func TestAKeyThatIsSpoiltKeepsItsOldForm(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.peers = true
 		same, mend := w.halfway()
@@ -335,6 +338,7 @@ func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for _, persistent := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.persistent = persistent
@@ -378,6 +382,10 @@ func TestTheNewSharesOpenEverythingHalfway(t *testing.T) {
 }
 
 func TestANodeWithoutTheNewMasterIsSealed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.withPeers(3)
 		w.isolate("n3")
@@ -396,6 +404,7 @@ func TestANodeWithoutTheNewMasterIsSealed(t *testing.T) {
 }
 
 func TestHSMsThatCannotRewrapServeOn(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		stuck := new(atomic.Value)
 		stuck.Store("all")
@@ -415,6 +424,10 @@ func TestHSMsThatCannotRewrapServeOn(t *testing.T) {
 }
 
 func TestADeviceIsGoneDuringARotation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		device := w.equip()
 		w.withPeers(3)
@@ -429,6 +442,7 @@ func TestADeviceIsGoneDuringARotation(t *testing.T) {
 
 // Who leaves opens nothing, and who comes does, also a backup; the older one needs the older shares.
 func TestACustodianIsReplaced(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.create(w.unsealed(3), "k", hsm.ECDSAP256)
 		older, _ := w.save(w.node("n1"))
@@ -454,6 +468,7 @@ func TestACustodianIsReplaced(t *testing.T) {
 }
 
 func TestTheStatusNamesOverdueDrills(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		ahead := w.jumping()
 		p := w.unsealed(1)
@@ -473,6 +488,7 @@ func TestTheStatusNamesOverdueDrills(t *testing.T) {
 }
 
 func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.create(w.unsealed(3), "k", hsm.ECDSAP256)
 		older, _ := w.save(w.node("n1"))
@@ -488,6 +504,7 @@ func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
 }
 
 func TestTheShareOfAnAbortedChangeIsDroppedByName(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p, all := w.unsealed(3), w.holders()
 		for len(all[0].Shares()) < 2 { // carol never comes

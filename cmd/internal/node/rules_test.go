@@ -97,8 +97,10 @@ func TestEveryRuleIsNeeded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for name, r := range rules {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			judge := r.judge
 			if judge == nil {
 				judge = (*oracle).violations

@@ -11,10 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -76,12 +75,7 @@ func (w *world) epochs() (pass func(time.Duration), request func() fsm.RequestID
 	}
 	pass = func(d time.Duration) { ahead.Add(int64(d)) }
 	request = func() fsm.RequestID {
-		id := uuid.Must(uuid.NewV7())
-		ms := time.Now().Add(time.Duration(ahead.Load())).UnixMilli()
-		for i := range 6 { // RFC 9562 §5.7: the first 48 bits are the time
-			id[i] = byte(ms >> (8 * (5 - i)))
-		}
-		return fsm.RequestID(id.String())
+		return fsm.RequestID(warrant.NewRequestID(time.Now().Add(time.Duration(ahead.Load()))))
 	}
 	return pass, request
 }
@@ -89,6 +83,7 @@ func (w *world) epochs() (pass func(time.Duration), request func() fsm.RequestID
 // TestDatesOfAKey: activation, deactivation, rotation by period, the end of processing and destruction with the receipt of every node,
 // each on its day, while nobody does anything.
 func TestDatesOfAKey(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()
 		w.tune = func(c *cluster.Config) { c.EraseEvery = time.Second } // that clock does not jump with the days
@@ -181,6 +176,7 @@ func standard(p *process) fsm.Class {
 
 // TestDatesAcrossLeaders: many keys become due while leaders come and go; each is done once and none is forgotten.
 func TestDatesAcrossLeaders(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		const keys = 40
@@ -223,6 +219,7 @@ func (w *world) stepDown() {
 
 // TestARotationWithoutTheLeadersHSM: a sealed leader has another node make the material; when all are sealed it waits until one is not.
 func TestARotationWithoutTheLeadersHSM(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()
 		first := w.unsealed(3)
@@ -263,6 +260,7 @@ func TestARotationWithoutTheLeadersHSM(t *testing.T) {
 // TestClocksThatJump: an hour forth and back on the leader and on followers. The leader whose clock is wrong plans and executes no dates and
 // goes on with everything else; nothing is done early by the nodes' clock, twice, or never.
 func TestClocksThatJump(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		ahead := map[fsm.NodeID]*atomic.Int64{"n1": {}, "n2": {}, "n3": {}}
 		w.alter = func(p *process, c *vault.Config) {
@@ -339,6 +337,7 @@ func (w *world) refusesDates(leader *process) {
 // TestAClockThatNobodyAnswersFor: the leader's clock jumps while its questions after the time are lost, and its writes are not. Whoever writes
 // meanwhile, at once and with others, gets a stamp of the time that it was, and dates are refused.
 func TestAClockThatNobodyAnswersFor(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var ahead atomic.Int64
 		var deaf atomic.Bool
@@ -401,6 +400,7 @@ func (d deafPeers) Call(ctx context.Context, to fsm.NodeID, kind string, payload
 
 // TestRotationsByDateKeepExportability, and lose it with the key: nobody asks a person then.
 func TestRotationsByDateKeepExportability(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()
 		first := w.unsealed(3)

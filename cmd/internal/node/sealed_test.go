@@ -97,6 +97,7 @@ func (w *world) certificateRequest() []byte {
 // TestSealedNodesVoteReplicateAndLog: a cluster that was never unsealed admits nodes, issues certificates, survives its leader,
 // and has it all in its log.
 func TestSealedNodesVoteReplicateAndLog(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		w.employ(w.node("n2"), fsm.RoleUser, "eve")
@@ -137,6 +138,7 @@ func TestJoinTokensAreForOneNodeOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(1)
 		token := w.newToken("n2")
@@ -176,6 +178,7 @@ func TestJoinTokensAreForOneNodeOnce(t *testing.T) {
 // TestAWrongShareIsRefusedAtOnceAndNamed: by the node that is called, before anybody else hears of it, and the log names the
 // custodian.
 func TestAWrongShareIsRefusedAtOnceAndNamed(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		w.genesis(first)
@@ -210,6 +213,7 @@ func TestAWrongShareIsRefusedAtOnceAndNamed(t *testing.T) {
 
 // TestAShareForOneNodeUnsealsOneNode: the others hear of the ceremony and stay as they are.
 func TestAShareForOneNodeUnsealsOneNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.genesis(w.form(3))
 		for _, who := range w.custodians[1:] {
@@ -236,6 +240,7 @@ func TestAShareForOneNodeUnsealsOneNode(t *testing.T) {
 // TestSharesGoToTheRostersMembersOnly: neither a removed node, which runs on with its old disk, nor its successor of the same name with another
 // key is handed what a program that knows no better sealed to the whole roster; and no custodian's share is called wrong for it.
 func TestSharesGoToTheRostersMembersOnly(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		w.genesis(first)
@@ -323,6 +328,7 @@ func (w *world) sign(through fsm.NodeID, only ...fsm.NodeID) {
 
 // TestARestartedNodeIsUnsealedWhileOthersServe: by the same ceremony, through whatever node.
 func TestARestartedNodeIsUnsealedWhileOthersServe(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.create(w.unsealed(3), "pay", hsm.Ed25519)
 		w.kill("n3")
@@ -357,6 +363,7 @@ func (h heldToken) ImportMaster(ctx context.Context, m *hsm.Master, p *hsm.Persi
 
 // TestASealOrderDuringAnUnsealWins: the node decided to unseal before the order, and finishes after it.
 func TestASealOrderDuringAnUnsealWins(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		order := func() {}
 		w.alter = func(p *process, vc *vault.Config) {
@@ -388,6 +395,7 @@ func TestASealOrderDuringAnUnsealWins(t *testing.T) {
 
 // TestAnOrderToSealSealsEverywhere: no node signs after the acknowledgement, and each HSM's master is gone.
 func TestAnOrderToSealSealsEverywhere(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -408,6 +416,7 @@ func TestAnOrderToSealSealsEverywhere(t *testing.T) {
 
 // TestAPersistentMasterComesBack after a restart of the whole cluster, with no custodian.
 func TestAPersistentMasterComesBack(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		w.create(w.unsealed(3), "pay", hsm.Ed25519)
@@ -427,6 +436,7 @@ func TestAPersistentMasterComesBack(t *testing.T) {
 // TestAPersistentMasterIsDestroyedByASealOrderThatItMissed: the node was away when the order came, so its token still has the
 // master; it must not use it, and must not keep it.
 func TestAPersistentMasterIsDestroyedByASealOrderThatItMissed(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		first := w.unsealed(3)
@@ -446,6 +456,7 @@ func TestAPersistentMasterIsDestroyedByASealOrderThatItMissed(t *testing.T) {
 
 // TestAKeptMasterIsDestroyedWhenNobodyWantsIt: seal: ceremony is the answer to a machine that may be stolen, and does not wait for the next ceremony.
 func TestAKeptMasterIsDestroyedWhenNobodyWantsIt(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		w.unsealed(1)
@@ -470,6 +481,7 @@ func (w *world) keepsNoMaster(id fsm.NodeID) {
 // TestAnotherKeyIsNoAdministrator: who shows an administrator's names and serial with a key of his own is nobody at the node that he calls, at
 // the leader if that node is taken in, and in the log if the leader is; sealed and unsealed.
 func TestAnotherKeyIsNoAdministrator(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.form(3)
 		thief := w.admin
@@ -511,6 +523,7 @@ func TestAnotherKeyIsNoAdministrator(t *testing.T) {
 
 // TestEverybodyRenewsTheirOwn: without an administrator, for the same role and name, and for no longer than the administrator chose.
 func TestEverybodyRenewsTheirOwn(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(1)
 		bob := w.employ(first, fsm.RoleUser, "bob")
@@ -554,6 +567,7 @@ func second[T any](_ T, err error) error { return err }
 
 // TestARepeatedRequestIsTheSameCertificate: a client that heard nothing asks the next node, later. What it gets then must be what was recorded.
 func TestARepeatedRequestIsTheSameCertificate(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.form(2)
 		id := request()
@@ -575,6 +589,7 @@ func TestARepeatedRequestIsTheSameCertificate(t *testing.T) {
 // TestCeremoniesAreForCustodiansAndAdministrators: sealed shares and commitments are shown to nobody else, and a custodian, who is known by the
 // key in the roster, does nothing else.
 func TestCeremoniesAreForCustodiansAndAdministrators(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(1)
 		custodian := func(who *ceremony.Identity) policy.Principal {

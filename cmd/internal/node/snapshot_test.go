@@ -50,6 +50,7 @@ func hasWholeLog(p *process) bool {
 
 // TestAnInstalledSnapshotsEventsAreFetched: the snapshot carries the tree's edge and not its leaves; a peer has those.
 func TestAnInstalledSnapshotsEventsAreFetched(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune = compacting
 		first := w.unsealed(3)
@@ -114,6 +115,7 @@ func (w *world) changeRecord(id fsm.NodeID, text string) []byte {
 // TestForgedRecordsAreNotFetched: what a peer offers must lead to the root that the replicated state commits to. Without a peer that
 // has a record as it was the gap stays and is not papered over; with one, all nodes are healed from it.
 func TestForgedRecordsAreNotFetched(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune = compacting
 		w.unsealed(3)

@@ -13,8 +13,15 @@ import (
 
 // TestARuleWarnsOfAThiefAfterTheKeyIsDestroyed: the destruction takes nothing from him, and the authority is in no list any more.
 func TestARuleWarnsOfAThiefAfterTheKeyIsDestroyed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	for _, stolen := range []fsm.KeyName{"staff", "root"} {
-		t.Run(string(stolen), func(t *testing.T) { inWorld(t, func(w *world) { w.warnsAfterDestroying(stolen) }) })
+		t.Run(string(stolen), func(t *testing.T) {
+			t.Parallel()
+			inWorld(t, func(w *world) { w.warnsAfterDestroying(stolen) })
+		})
 	}
 }
 

@@ -26,6 +26,7 @@ func (b barriers) Barrier(ctx context.Context) error {
 
 // TestFollowersAreToldOfARestrictionAtOnce: it does not wait for the next entry or the next period, and costs no entry to tell them.
 func TestFollowersAreToldOfARestrictionAtOnce(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		var n atomic.Int64
 		w.alter = func(_ *process, c *vault.Config) { c.Proposer = barriers{c.Proposer, &n} }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"testing/synctest"
 
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/hsm"
@@ -55,8 +56,10 @@ func (w *world) robbed(nodes ...*process) *thief {
 }
 
 // eachFile reads all files below some folders, but for the reserve, which is large and never written to.
+// It waits until the nodes are idle, because they rename and remove files.
 func (w *world) eachFile(dirs []string, visit func(path string, content []byte)) {
 	w.t.Helper()
+	synctest.Wait()
 	for _, dir := range dirs {
 		w.must(filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || !d.Type().IsRegular() || d.Name() == "reserve" {

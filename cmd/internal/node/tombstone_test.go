@@ -36,6 +36,7 @@ func (w *world) dial(p *process) *grpc.ClientConn {
 // TestADestroyedKeyOverTheAPI: a key is destroyed by its date and the receipts of all nodes. Then it is not listed and does not count, but what became of it can
 // be read, nobody gets its name, and a compromise is recorded all the same.
 func TestADestroyedKeyOverTheAPI(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		pass, request := w.epochs()
 		first := w.unsealed(3)

@@ -41,14 +41,15 @@ func (w *world) twin(id fsm.NodeID, host *clustertest.Host) (first *process) {
 }
 
 // clone replaces a node by a process on a copy of its data, and leaves the first one without a network and with whatever leases it holds.
-func (c *campaign) clone(victim fsm.NodeID) {
+func (c actor) clone(victim fsm.NodeID) {
 	first := c.w.node(victim)
 	first.host.Unplug()
 	c.w.twin(victim, c.w.net.Host(string(victim)))
 	for range 2 * signers {
-		c.all.Go(func() { c.signOn(first) })
+		signer := c.aside()
+		c.all.Go(func() { signer.signOn(first) })
 	}
-	c.pause(between(200*time.Millisecond, brief))
+	c.pause(c.between(200*time.Millisecond, brief))
 	c.w.finish(first)
 }
 
@@ -56,6 +57,7 @@ func (c *campaign) clone(victim fsm.NodeID) {
 // leader changes, and the other, which no leader has heard of yet, takes its place. That it has run for long says nothing about the first,
 // which still holds the leases of the leader before.
 func TestATwinThatWasAlwaysThere(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		if floor, since := first.replica.Floor(), first.replica.State().Barriers().LastIncumbent(); since == 0 || floor < since {
@@ -89,6 +91,7 @@ func TestATwinThatWasAlwaysThere(t *testing.T) {
 // TestAReplacedProcessSeals: a process that learns that another of its node was unsealed closes its master. Until then its leases
 // are worth nothing to it.
 func TestAReplacedProcessSeals(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		w.create(first, "pay", hsm.Ed25519)
@@ -131,8 +134,10 @@ func TestAFormerMemberServesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	for name, another := range map[string]bool{"another key": true, "the same key": false} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			inWorld(t, func(w *world) {
 				first := w.unsealed(4)
 				w.create(first, "pay", hsm.Ed25519)
@@ -181,6 +186,7 @@ func TestAFormerMemberServesNothing(t *testing.T) {
 // TestAMachineThatTookANameIsAskedForItsVote: after a restart a node's state is that of its latest snapshot, in which the name may still be the
 // former machine's; and with a longer log it is the only one that can win.
 func TestAMachineThatTookANameIsAskedForItsVote(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune = func(c *cluster.Config) {
 			c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 60, 200, time.Second
@@ -224,6 +230,7 @@ func TestAMachineThatTookANameIsAskedForItsVote(t *testing.T) {
 
 // TestTheFormerMachinesRecordIsNotTakenOver: a machine that took another one's name finds that one's certificate and gossip key in the log first. It can open neither, and goes on.
 func TestTheFormerMachinesRecordIsNotTakenOver(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		for i := range 200 { // more than the batches in which a new node gets the log

@@ -51,6 +51,7 @@ func (w *world) listUses(p *process, f vault.UseFilter) (all []string) {
 
 // TestUsesAreListedFromAnyNode: those of all nodes by their times, or one's own, across restarts, for administrators alone. Who does not answer is named.
 func TestUsesAreListedFromAnyNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		first := w.unsealed(3)
@@ -114,6 +115,7 @@ func TestUsesAreListedFromAnyNode(t *testing.T) {
 
 // TestAnAnswerNamesWhatANodeLacks: files that were moved away, and what a crash may have taken.
 func TestAnAnswerNamesWhatANodeLacks(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		p := w.unsealed(1)

@@ -84,6 +84,7 @@ func TestClientsRaceForTheLastOfAWalletsLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
 		w.unsealed(3)
@@ -141,6 +142,7 @@ func (r *race) check(limit int) {
 
 // TestARestoredWalletIsHeld, even if custodians say that no revocation was lost, and has the rules that were tightened since the backup.
 func TestARestoredWalletIsHeld(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(1)
 		w.createWallet(first, "hot", 10)
@@ -159,6 +161,10 @@ func TestARestoredWalletIsHeld(t *testing.T) {
 }
 
 func TestANodesOwnBackupEndsAWalletsWarning(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.backups = map[fsm.NodeID]config.Backup{"n1": {Directory: t.TempDir(), Every: time.Hour, Keep: 2}}
 		first := w.unsealed(1)

@@ -24,6 +24,7 @@ import (
 
 // The backup is from the middle of a rotation, so that one wallet is under each master.
 func TestCustodiansRecoverWalletsFromABackup(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		stuck := new(atomic.Value)
 		w.alter = func(p *process, c *vault.Config) { c.Token = sticky{p.token, stuck} }

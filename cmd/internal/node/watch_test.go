@@ -19,6 +19,7 @@ import (
 
 // TestAWatchMissesNothing: a reader that goes on at any node, after leaders were lost and streams broken, hears every event once and in order.
 func TestAWatchMissesNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		start := first.replica.State().Tree().Size
@@ -82,6 +83,7 @@ func (w *world) read(ctx context.Context, from uint64) []uint64 {
 
 // TestAWatchBeginsWhereItIsTold, and shows what its reader may see.
 func TestAWatchBeginsWhereItIsTold(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := w.unsealed(1)
 		_, _, err := p.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "mine", Algorithm: hsm.Ed25519, Labels: []fsm.Label{{Name: "users", Value: "bob"}}})
@@ -120,6 +122,10 @@ func TestAWatchBeginsWhereItIsTold(t *testing.T) {
 
 // TestANodeThatWaitsForItsUnsealIsWatched: before there is a master, and after a restart. It asks the leader what its reader may see.
 func TestANodeThatWaitsForItsUnsealIsWatched(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.form(3)
 		admissions := record.WatchQuery{Actions: []string{"node.admit"}}
@@ -204,6 +210,10 @@ func (w *world) endsOfWatches(p *process, bob policy.Principal) {
 // TestAWatchKeepsBehindFences: whose right to a key was taken away sees no more of it from the acknowledgement on, also at a node that has only the
 // fence, and in a watch that had begun.
 func TestAWatchKeepsBehindFences(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		for i := range 300 { // more events than one message takes

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -23,6 +24,7 @@ func (w *world) status(p *process) members.Status {
 
 // TestTwoDatacentersAndAWitness: the loss of either one stops nothing, and the witness never has a share, a lease or a certificate.
 func TestTwoDatacentersAndAWitness(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.places, w.witness = map[fsm.NodeID]string{"n1": "east", "n2": "west", "w": "south"}, "w"
 		first := w.found("n1")
@@ -69,6 +71,40 @@ func TestTwoDatacentersAndAWitness(t *testing.T) {
 		own, _ := first.replica.State().Node("w")
 		if witness.cluster.Leases.Current().Valid() || len(own.Certificate) != 0 || own.UnsealedAt != 0 {
 			t.Errorf("the witness has a lease, a certificate or a master: %+v", own)
+		}
+	})
+}
+
+// TestAWitnessThatWinsAnElectionHandsOver: the others serve meanwhile. Any test that restarts a cluster with a witness can meet this.
+func TestAWitnessThatWinsAnElectionHandsOver(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.witness, w.persistent = "w", true
+		first := w.form(2)
+		w.join("w", first)
+		w.within(30*time.Second, "all vote", func() bool { return len(first.cluster.Voters()) == 3 })
+		w.genesis(first)
+		w.unseal("n1", "n2")
+		w.create(first, "k", hsm.Ed25519)
+		w.settled()
+		w.tune = func(c *cluster.Config) {
+			if c.ID != "w" { // so the witness asks for votes first
+				c.Timers = cluster.WAN()
+			}
+		}
+		for _, id := range []fsm.NodeID{"w", "n2", "n1"} { // the leader last, so that all stay in one term
+			w.kill(id)
+		}
+		for _, id := range w.ids() {
+			w.restart(id)
+		}
+		meanwhile := make(chan bool, 1)
+		time.AfterFunc(10*time.Second, func() {
+			meanwhile <- w.node("w").cluster.IsLeader() && w.signs(w.node("n1"), "k") && w.signs(w.node("n2"), "k")
+		})
+		w.leader("n1", "n2")
+		if !<-meanwhile {
+			t.Error("the witness did not lead first, or the others did not sign under it")
 		}
 	})
 }

@@ -19,8 +19,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
@@ -29,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault"
@@ -78,16 +77,10 @@ type world struct {
 	reader atomic.Uint64 // how far a watch under way is
 }
 
-// lastMoment is the latest time of any bubble so far. Each begins at the same instant, but version 7 UUIDs, of which there is one
-// generator for all bubbles, never go back: a bubble earlier than the one before it would make requests of the future.
-var lastMoment time.Time
-
 // inWorld runs f in a bubble and ends it with the audit. The bubble fails if a goroutine is left.
 func inWorld(t *testing.T, f func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(lastMoment))
-		defer func() { lastMoment = time.Now().Add(time.Minute) }()
 		w := &world{
 			t: t, net: clustertest.NewNetwork(), gates: map[fsm.NodeID]*gate{}, dir: t.TempDir(), storage: map[fsm.NodeID]*cluster.Storage{},
 			copied: map[fsm.NodeID]string{}, cuts: map[[2]string]bool{}, changed: map[string]uint64{}, tokens: map[fsm.NodeID]func() (token.Token, error){}, nodes: map[fsm.NodeID]*process{},
@@ -439,11 +432,14 @@ func (w *world) never(d time.Duration, what string, cond func() bool) {
 	}
 }
 
+// leaderTime covers an election that a witness wins. A witness has no lease, and hands over only after three looks, five seconds apart.
+const leaderTime = 30 * time.Second
+
 // leader waits for one that serves, among the named or all live nodes.
 func (w *world) leader(among ...fsm.NodeID) *process {
 	w.t.Helper()
 	var leader *process
-	w.within(15*time.Second, "a leader", func() bool {
+	w.within(leaderTime, "a leader", func() bool {
 		for _, p := range w.live() {
 			if (len(among) == 0 || slices.Contains(among, p.id)) && p.cluster.IsLeader() && p.cluster.Leases.Current().Valid() {
 				leader = p
@@ -506,8 +502,8 @@ func (w *world) certified() {
 	})
 }
 
-// request makes a request id.
-func request() fsm.RequestID { return fsm.RequestID(uuid.Must(uuid.NewV7()).String()) }
+// request makes a request id of this bubble's time. The uuid package's ids never go back, so they would carry the time of another bubble.
+func request() fsm.RequestID { return fsm.RequestID(warrant.NewRequestID(time.Now())) }
 
 // sealed says whether this life of a node has no master open.
 func (p *process) sealed() bool { return errors.Is(p.vault.Seal.Ready(), hsm.ErrSealed) }

@@ -21,6 +21,7 @@ import (
 // TestARequestThroughTwoNodesAtOnceIsOne: a client that fails over may have both of its tries arrive. Each node wraps a key of its
 // own; one of them is the key, and both answers say which.
 func TestARequestThroughTwoNodesAtOnceIsOne(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
 		for i := range 50 {
@@ -65,6 +66,7 @@ func TestARequestThroughTwoNodesAtOnceIsOne(t *testing.T) {
 
 // TestARequestIDIsForOneRequest: also through another node, and for another method.
 func TestARequestIDIsForOneRequest(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		id := request()
@@ -86,6 +88,7 @@ func TestARequestIDIsForOneRequest(t *testing.T) {
 // TestWritesSurviveTheirLeaders: writers on every node go on while one leader after another is killed. Whatever was acknowledged
 // is there, once, and what was not becomes it when asked again with its id.
 func TestWritesSurviveTheirLeaders(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true // whoever comes back goes on making keys without custodians
 		w.unsealed(3)
@@ -144,6 +147,7 @@ func (w *world) persist(through fsm.NodeID, name fsm.KeyName) {
 // TestARevokedAdministratorWritesNothing: neither through nodes that know it, nor through one that does not yet: the leader
 // authorises again.
 func TestARevokedAdministratorWritesNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
 		deputy := w.employ(first, fsm.RoleAdministrator, "deputy")
