@@ -170,6 +170,9 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 
 // TestThreeNodesOnTCP joins three nodes with files on real sockets, and restarts one.
 func TestThreeNodesOnTCP(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	machines := clustertest.NewMachines("test")
 	patient := func(c *cluster.Config) { c.Timers = cluster.WAN() } // a busy machine must not cost the leader its office

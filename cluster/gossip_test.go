@@ -72,6 +72,9 @@ func TestGossipFindsNodes(t *testing.T) {
 
 // TestGossipGoesOverToAnotherKey: who stays finds the others again, and who left finds nobody.
 func TestGossipGoesOverToAnotherKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	a, b, c := freePort(t), freePort(t), freePort(t)
 	one, two, left := gossiping(t, "n1", 1, a, b), gossiping(t, "n1b", 1, b, a), gossiping(t, "n1c", 1, c, a, b)

@@ -310,6 +310,9 @@ func asTimeout(err error, into *net.Error) bool {
 
 // TestSlowHandshakesEnd: one byte at a time is as good as silence.
 func TestSlowHandshakesEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	s, l := logged(t, nil)
 	before := l.count("")
@@ -330,6 +333,9 @@ func TestSlowHandshakesEnd(t *testing.T) {
 
 // TestLiesOfGossip: at UDP and TCP, from whoever can reach the port: refused, one line each, few places, two seconds.
 func TestLiesOfGossip(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	addr := freePort(t)
 	key := make([]byte, 32)

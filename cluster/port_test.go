@@ -114,6 +114,9 @@ func TestWhoMayConnect(t *testing.T) {
 
 // TestGarbageOnThePort: nothing that arrives ends the node, and none of it holds it up.
 func TestGarbageOnThePort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	s := openSite(t, nil)
 	good := s.clientTLS("conclave-raft/1", s.machines.Node(t, "n2"))

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -31,8 +32,8 @@ func anyOrder(r *rand.Rand, k fsm.Key, now fsm.Time) fsm.Command {
 // released in bulk. And no version ends later there, or has a date that was ordered for another one.
 func TestNothingRevokedComesBack(t *testing.T) {
 	start := afterBackup(t)
-	for seed := range uint64(600) {
-		r := rand.New(rand.NewPCG(seed, 0))
+	r := seed.Rand(t)
+	for round := range 600 {
 		fork := func(s *stage) *stage { c := *s; c.m = fsm.Continue(s.m.State()); return &c }
 		l, revoked, dated := lost{stage: fork(start.stage)}, map[fsm.Version]bool{}, map[fsm.Version]bool{}
 		for step := range 24 {
@@ -53,7 +54,7 @@ func TestNothingRevokedComesBack(t *testing.T) {
 				}
 				dated[v.Version] = dated[v.Version] || plannedEnd(v) != 0
 				if revoked[v.Version] && (v.State == fsm.StateActive || v.State == fsm.StateSuspended) {
-					t.Fatalf("seed %d: version %d was revoked, and is %s", seed, v.Version, v.State)
+					t.Fatalf("round %d: version %d was revoked, and is %s", round, v.Version, v.State)
 				}
 			}
 		}
@@ -67,10 +68,10 @@ func TestNothingRevokedComesBack(t *testing.T) {
 		for i, v := range k.Versions {
 			signs, end := l.restored.m.State().Permit(fsm.OpSign, &k, v, "").Allowed, plannedEnd(l.key("k").Versions[i])
 			if signs && revoked[v.Version] {
-				t.Errorf("seed %d: version %d was revoked, and signs after the restore", seed, v.Version)
+				t.Errorf("round %d: version %d was revoked, and signs after the restore", round, v.Version)
 			}
 			if signs && end != 0 && (plannedEnd(v) == 0 || plannedEnd(v) > end) || plannedEnd(v) != 0 && !dated[v.Version] {
-				t.Errorf("seed %d: version %d was to end at %s, and after the restore at %s", seed, v.Version, end, plannedEnd(v))
+				t.Errorf("round %d: version %d was to end at %s, and after the restore at %s", round, v.Version, end, plannedEnd(v))
 			}
 		}
 	}
@@ -85,13 +86,16 @@ func plannedEnd(v fsm.KeyVersion) fsm.Time {
 
 // TestOnlyAResumptionGivesAUseBack: no other order about a version lets it decrypt again, and a restored cluster allows no use that the lost one refused.
 func TestOnlyAResumptionGivesAUseBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	start := afterBackup(t)
 	may := func(s *stage, op fsm.Action, version int) bool {
 		k := s.key("k")
 		return s.m.State().Permit(op, &k, k.Versions[version], "").Allowed
 	}
-	for seed := range uint64(1000) {
-		r := rand.New(rand.NewPCG(seed, 0))
+	r := seed.Rand(t)
+	for round := range 1000 {
 		fork := func(s *stage) *stage { c := *s; c.m = fsm.Continue(s.m.State()); return &c }
 		l := lost{stage: fork(start.stage)}
 		for step := range 16 {
@@ -109,14 +113,14 @@ func TestOnlyAResumptionGivesAUseBack(t *testing.T) {
 			for i, was := range before.key("k").Versions {
 				stopped := was.State == fsm.StateSuspended || was.Before == fsm.StateSuspended || was.Suspension != nil
 				if stopped && fsm.ActionOf(c) != fsm.ActionResume && may(l.stage, fsm.OpDecrypt, i) {
-					t.Fatalf("seed %d: %s ended the suspension of version %d", seed, fsm.ActionOf(c), i+1)
+					t.Fatalf("round %d: %s ended the suspension of version %d", round, fsm.ActionOf(c), i+1)
 				}
 			}
 		}
 		for i := range l.restored.key("k").Versions {
 			for d := range fsm.Deeds() {
 				if d.Uses() && d.Has(fsm.NeedsMaster) && may(l.restored, d.Action, i) && !may(l.stage, d.Action, i) {
-					t.Fatalf("seed %d: %s with version %d was refused, and is allowed after the restore", seed, d.Action, i+1)
+					t.Fatalf("round %d: %s with version %d was refused, and is allowed after the restore", round, d.Action, i+1)
 				}
 			}
 		}
@@ -126,8 +130,9 @@ func TestOnlyAResumptionGivesAUseBack(t *testing.T) {
 // TestASuspendedKeyStaysOutOfUse: no order and no date lets it sign, but for a resumption, or a rotation that says so.
 func TestASuspendedKeyStaysOutOfUse(t *testing.T) {
 	start := afterBackup(t).stage
-	for seed := range uint64(500) {
-		r, s := rand.New(rand.NewPCG(seed, 0)), *start
+	r := seed.Rand(t)
+	for round := range 500 {
+		s := *start
 		s.m = fsm.Continue(start.m.State())
 		s.must(fsm.RotateKey{ID: s.key("k").ID, Name: "k", Version: 2, Material: ownMaterial(2), ActivateAt: s.clock.Add(time.Hour)})
 		s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionSuspend, Reason: "theft"})
@@ -142,7 +147,7 @@ func TestASuspendedKeyStaysOutOfUse(t *testing.T) {
 		}
 		for _, v := range s.key("k").Versions {
 			if v.State == fsm.StateActive || v.State == fsm.StatePreActive && v.Dates != nil && v.Dates.ActivateAt != 0 {
-				t.Fatalf("seed %d: version %d is %s, with the dates %+v", seed, v.Version, v.State, v.Dates)
+				t.Fatalf("round %d: version %d is %s, with the dates %+v", round, v.Version, v.State, v.Dates)
 			}
 		}
 	}

@@ -199,6 +199,9 @@ func TestUrgentRequestsHaveNoAge(t *testing.T) {
 
 // TestOnlyTheLastUrgentRequestsAreRemembered: none is refused, and no node's memory fills up.
 func TestOnlyTheLastUrgentRequestsAreRemembered(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := cluster(t, true)
 	s.must(fsm.SealCluster{})
 	barrier := fsm.CompleteBarrier{Restriction: s.m.State().Barriers().Last()}

@@ -130,6 +130,9 @@ func TestWhatWaitsForAGrace(t *testing.T) {
 
 // TestMoreRestrictionsThanTheTableHolds: none is refused, and none is done early.
 func TestMoreRestrictionsThanTheTableHolds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	d := graced(t)
 	seal := func() uint64 {
 		at := d.must(fsm.SealCluster{}).Index

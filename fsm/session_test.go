@@ -299,6 +299,9 @@ func TestAFirstSecurityKeyOutdatesNoReset(t *testing.T) {
 
 // TestAThiefWhoIsShutOutKeepsNoPlaces, not even those of sessions that he has ended himself. Until then they count.
 func TestAThiefWhoIsShutOutKeepsNoPlaces(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	changed, returning := provider("sso"), provider("sso")
 	changed.Authority.MaxLife, returning.Returning = 2*time.Hour, true
 	for name, orders := range map[string][]fsm.Command{

@@ -156,6 +156,9 @@ const patience = time.Minute
 
 // TestStrangersCannotFillThePort: connections that say nothing have few places and five seconds; each that is refused is a line.
 func TestStrangersCannotFillThePort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := newSolo(t)
 	const places = 128 // of one host
 	var silent []net.Conn
@@ -234,6 +237,9 @@ func (s *solo) strangers(t *testing.T, hosts, each int) (end func()) {
 
 // TestSilentHostsKeepNobodyOut: with all places of unfinished handshakes taken, and retaken, an administrator is served at every first attempt.
 func TestSilentHostsKeepNobodyOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := newSolo(t)
 	ada := s.ada()
 	defer s.strangers(t, 6, 128)()
@@ -244,6 +250,9 @@ func TestSilentHostsKeepNobodyOut(t *testing.T) {
 
 // TestSilenceAfterTheHandshakeEnds: a good certificate is no right to a place without a word.
 func TestSilenceAfterTheHandshakeEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	s := newSolo(t)
 	conn, err := tls.Dial("tcp", s.addr, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{s.known(t, "mallory")}, NextProtos: []string{"h2"}})

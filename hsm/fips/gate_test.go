@@ -33,6 +33,9 @@ func open(t *testing.T) *soft.Token {
 
 // TestConformance: behind the gate a token is a token that lacks some algorithms.
 func TestConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	hsmtest.Run(t, func(t *testing.T) (hsm.Token, keyuse.Port) {
 		g := fips.Gate(open(t))
 		return g, g

@@ -164,6 +164,9 @@ func closeAtEnd(t testing.TB, token *pkcs11.Token) {
 // TestConformance runs behind the module that watches: besides what the suite asks, no session may be used by two calls at once, and
 // nothing finalised under a call.
 func TestConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	hsmtest.Run(t, func(t *testing.T) (hsm.Token, keyuse.Port) {
 		d := newSealedDevice(t)
 		return d.Token, d.Token

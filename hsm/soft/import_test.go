@@ -106,6 +106,9 @@ func someMaterial(t *testing.T, alg hsm.Algorithm) (material, spki []byte) {
 
 // TestOpenSSLWraps: who has nothing but openssl makes the wrapped form by its commands, as the manual shows them.
 func TestOpenSSLWraps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, m := unsealed(t)
 	dir := t.TempDir()
 	k, _ := drawnImportKey(t, token)

@@ -146,6 +146,9 @@ func unsealed(t *testing.T) (*soft.Token, *hsm.Master) {
 
 // TestOpenSSLVerifies every kind of signature by keys of the token, and refuses it for another message.
 func TestOpenSSLVerifies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, _ := unsealed(t)
 	message := []byte("a message for another program")
 	for _, alg := range []hsm.Algorithm{hsm.ECDSAP256, hsm.ECDSAP384, hsm.ECDSAP521, hsm.ECDSASecp256k1, hsm.Ed25519, hsm.RSA2048, hsm.RSA3072} {
@@ -232,6 +235,9 @@ func opensslSigns(t *testing.T, alg hsm.Algorithm, in hsm.SignInput, key foreign
 
 // TestOpenSSLAgrees: openssl on the other side has the same secret, whoever made the token's key.
 func TestOpenSSLAgrees(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, m := unsealed(t)
 	for _, alg := range []hsm.Algorithm{hsm.ECDHP256, hsm.ECDHX25519} {
 		key, peer := foreignKey(t, token, m, alg), foreignKey(t, token, m, alg)
@@ -254,6 +260,9 @@ func TestOpenSSLAgrees(t *testing.T) {
 
 // TestOpenSSLEncrypts: what openssl encrypts the token decrypts, and the other way round.
 func TestOpenSSLEncrypts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, m := unsealed(t)
 	oaep := []string{"-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha256", "-pkeyopt", "rsa_mgf1_md:sha256"}
 	plain := []byte("a data key of thirty-two bytes..")

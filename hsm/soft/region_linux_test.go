@@ -35,6 +35,9 @@ func TestMemoryProtectionIsTrue(t *testing.T) {
 
 // TestDefaultCost: the cost that production uses makes and opens a token.
 func TestDefaultCost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, path := create(t, soft.Options{})
 	serial := token.Info().Serial
 	closed(t, token)

@@ -31,6 +31,9 @@ func (n *node) at(name string, distance time.Duration) {
 
 // TestTheNearNodeIsUsed, wherever it stands in the list: again when it is well again, and one that does not serve is as good as far.
 func TestTheNearNodeIsUsed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()                                                       // it waits
 	const far, farther = 50 * time.Millisecond, 300 * time.Millisecond // far enough apart for a busy machine
 	home := found(t)

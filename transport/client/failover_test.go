@@ -199,6 +199,9 @@ func TestANodeThatComesBackIsFound(t *testing.T) {
 }
 
 func TestASilentNodeIsPassedOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel() // it waits
 	home := found(t)
 	silent := func(ctx context.Context, _ proto.Message) (proto.Message, error) { <-ctx.Done(); return nil, ctx.Err() }
@@ -216,6 +219,9 @@ func TestASilentNodeIsPassedOver(t *testing.T) {
 }
 
 func TestDiscoveryIsOptIn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel() // it waits
 	home := transporttest.Serve(t, vaulttest.Found(t, "n1", "n2"))
 	first := home.Server("n1")

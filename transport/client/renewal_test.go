@@ -17,6 +17,9 @@ import (
 
 // TestAProgramOutlivesItsCertificate: its files are replaced while it runs, one after the other, and it goes on when the first certificate has ended.
 func TestAProgramOutlivesItsCertificate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel() // it waits for the end of a certificate
 	home, dir := transporttest.Start(t, "n1", "n2"), t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }

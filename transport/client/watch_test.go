@@ -148,6 +148,9 @@ func TestWatchAtItsDeadline(t *testing.T) {
 
 // TestAWatchWhoseNodeHangs has not seen all that happened before its deadline.
 func TestAWatchWhoseNodeHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel() // it waits
 	home := found(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)

@@ -145,6 +145,9 @@ func TestTheKeyIDIsTheSameEverywhereAndNeverComesBack(t *testing.T) {
 }
 
 func TestANodeThatLagsDoesNotTurnTheKeyIDBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := start(t)
 	old := w.keyID(w.plugin(""))
 	w.Freeze("n3")
@@ -193,6 +196,9 @@ func TestCallsAtOnceDoNotTurnTheKeyIDBack(t *testing.T) {
 }
 
 func TestAFreshPluginNeedsOnlyDecryptOfOneNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := start(t)
 	before := w.encrypt(w.plugin(w.state))
 	w.onlyDecrypt()
@@ -228,6 +234,9 @@ func TestASuspensionHoldsAtOnce(t *testing.T) {
 }
 
 func TestAnOutageDoesNotBringADeactivatedKeyBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := start(t)
 	p := w.plugin(w.state)
 	r := w.encrypt(p)

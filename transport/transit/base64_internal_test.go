@@ -21,6 +21,9 @@ func likeStandard(t *testing.T, text string) {
 }
 
 func TestBulkBase64IsStandard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	data := make([]byte, 2*leastBulk)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // it never fails
 	for n := range len(data) {
