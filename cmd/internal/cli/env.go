@@ -34,8 +34,6 @@ import (
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
 // get it from Deps.Commands.
 type Env struct {
-	Protected []string // files that the command uses and --out must not replace
-
 	Deps    Deps
 	Flags   globals
 	started bool

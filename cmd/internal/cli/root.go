@@ -153,7 +153,6 @@ func (e *Env) frame(c *cobra.Command) {
 		if err := e.selectContext(cmd); err != nil {
 			return err
 		}
-		e.Protected = e.credentialFiles(cmd)
 		if Destructive(cmd) {
 			e.announced = new(atomic.Bool)
 		}

@@ -6,10 +6,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strings"
-
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm/soft"
@@ -21,38 +17,17 @@ var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
 
 // secretMarks stand in the first 64 bytes of files with secrets.
 var secretMarks = []string{
-	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", "CONCLAVE-LOG-KEY-", soft.Magic,
-	"aws_access_key_id", "XksProxyAuthenticationCredential",
+	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", soft.Magic,
 	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
 	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
 }
 
-// otherPrivate finds an age identity, and a JSON Web Key with a private or secret part.
-var otherPrivate = regexp.MustCompile(`(?s)AGE-SECRET-KEY-1|"kty"\s*:.*"[dk]"\s*:|"[dk]"\s*:.*"kty"\s*:`)
-
-// credentialFiles lists the files with which a command authenticates. Their content alone does not show what they are for.
-func (e *Env) credentialFiles(cmd *cobra.Command) []string {
-	files := []string{
-		e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT"), e.Setting(e.Flags.Cert, "CONCLAVE_CERT"),
-		e.Setting(e.Flags.Key, "CONCLAVE_KEY"), e.Setting(e.Flags.TokenFile, "CONCLAVE_TOKEN_FILE"),
-		e.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE"), contextsFile(e.Getenv),
-	}
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if strings.HasSuffix(f.Name, "pin-file") || strings.HasSuffix(f.Name, "passphrase-file") || f.Name == "jwt-file" {
-			files = append(files, f.Value.String())
-		}
-	})
-	return files
-}
-
-// MayReplace refuses an output file that holds a secret, or that is one of the command's own credentials.
-func (e *Env) MayReplace(path string) error {
+// MayReplace refuses an output file that holds a secret. It must not learn to refuse more: decrypt can write any content, including the
+// command's own credentials, and scripts rely on replacing every file that a release has let them replace.
+func MayReplace(path string) error {
 	if holdsSecret(path) {
 		return BadArgument(path+" holds a private key, a custodian's identity, a token or a backup, and is not overwritten",
 			"another --out, or remove the file")
-	}
-	if slices.ContainsFunc(e.Protected, func(used string) bool { return OneFile(e, used, path) }) {
-		return BadArgument(path+" is a credential that this command uses, and is not overwritten", "another --out")
 	}
 	return nil
 }
@@ -73,7 +48,7 @@ func holdsSecret(path string) bool {
 	defer clear(text)
 	head := text[:min(len(text), 64)]
 	backup := bytes.HasPrefix(head, []byte("PK")) && bytes.Contains(head, []byte("manifest.json"))
-	return backup || isPrivateKey(start) || otherPrivate.Match(text) || warrant.LooksLikeToken(string(head)) ||
+	return backup || isPrivateKey(start) || warrant.LooksLikeToken(string(head)) ||
 		slices.ContainsFunc(secretMarks, func(mark string) bool { return bytes.Contains(head, []byte(mark)) })
 }
 

@@ -85,7 +85,7 @@ func (e *Env) Stream(path string, write func(io.Writer) error) error {
 	if path == StandardStream {
 		return write(e.Deps.Stdout)
 	}
-	if err := e.MayReplace(path); err != nil {
+	if err := MayReplace(path); err != nil {
 		return err
 	}
 	return NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.Write(path, write) }))

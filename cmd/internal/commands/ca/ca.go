@@ -253,7 +253,7 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) error {
 	name := n.key.GetName()
 	if n.request != "" {
-		if err := canWrite(e, n.request); err != nil {
+		if err := canWrite(n.request); err != nil {
 			return err
 		}
 	}
@@ -428,7 +428,7 @@ func caSignAuthority(e *cli.Env) *cobra.Command {
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
 		text, err := readRequest(e, csr)
-		if err = cmp.Or(err, subject(), canWrite(e, out)); err != nil {
+		if err = cmp.Or(err, subject(), canWrite(out)); err != nil {
 			return err
 		}
 		req.RequestId, req.Name, req.Csr = e.Flags.RequestID, args[0], text

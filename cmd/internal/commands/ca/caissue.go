@@ -86,11 +86,11 @@ func warnOfIssue(e *cli.Env, r *vaultpb.IssuedReply) {
 }
 
 // canWrite is asked before something is issued that could not be kept.
-func canWrite(e *cli.Env, out string) error {
+func canWrite(out string) error {
 	if out == cli.StandardStream {
 		return nil
 	}
-	if err := e.MayReplace(out); err != nil {
+	if err := cli.MayReplace(out); err != nil {
 		return err
 	}
 	return cli.NotWritten(out, wholefile.Writable(out))
@@ -101,7 +101,7 @@ func writePublic(e *cli.Env, path string, data []byte) error {
 	if path == cli.StandardStream {
 		return e.WriteOutput(path, data)
 	}
-	if err := canWrite(e, path); err != nil {
+	if err := canWrite(path); err != nil {
 		return err
 	}
 	return cli.NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.Publish(path, data) }))
@@ -143,7 +143,7 @@ func caSign(e *cli.Env) *cobra.Command {
 				return err
 			}
 		}
-		if err := canWrite(e, out); err != nil {
+		if err := canWrite(out); err != nil {
 			return err
 		}
 		completeOrder(e, req, args[0])
@@ -296,14 +296,14 @@ func (h *holding) keep(ctx context.Context, e *cli.Env, c *client.Client) error 
 // tend gets a certificate if one is needed, and says when the next one is.
 func (h *holding) tend(ctx context.Context, e *cli.Env, c *client.Client) (_ cli.Object, due time.Time, err error) {
 	file, unread := h.prefix+".crt", h.prefix+".reload"
-	had, err := h.present(ctx, e, c)
+	had, err := h.present(ctx, c)
 	if err != nil {
 		return nil, due, err
 	}
 	renewed := had == nil || !time.Now().Before(dueOf(had))
 	if renewed {
 		if h.order.Csr, err = h.request(ctx); err == nil {
-			err = canWrite(e, file)
+			err = canWrite(file)
 		}
 		if err != nil {
 			return nil, due, err
@@ -337,7 +337,7 @@ func dueOf(r *vaultpb.IssuedReply) time.Time {
 }
 
 // present is what the cluster knows of the certificate in the file; nil if there is none, or it is not the one that is asked for.
-func (h *holding) present(ctx context.Context, e *cli.Env, c *client.Client) (*vaultpb.IssuedReply, error) {
+func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.IssuedReply, error) {
 	file := h.prefix + ".crt"
 	text, err := textfile.Read(file, textfile.MaxPEM)
 	switch {
@@ -365,9 +365,6 @@ func (h *holding) present(ctx context.Context, e *cli.Env, c *client.Client) (*v
 		_ = os.Remove(note) // it is about a former certificate, and does no harm if it stays
 	}
 	had, err := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: h.order.GetName(), Serial: serial})
-	if err == nil { // the issuer made it, so renewing it is this command's job, even if the command authenticates with it
-		e.Protected = slices.DeleteFunc(e.Protected, func(used string) bool { return cli.OneFile(e, used, file) })
-	}
 	switch {
 	case kind.Of(err) == kind.NotFound && time.Now().Before(leaf.NotAfter) && !h.sharesAName(leaf):
 		return nil, cli.BadArgument(file+" holds another issuer's certificate for other names, and is not overwritten", "another --out, or remove the file")

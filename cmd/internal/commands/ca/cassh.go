@@ -45,7 +45,7 @@ func caSSH(e *cli.Env) *cobra.Command {
 			out = strings.TrimSuffix(file, ".pub") + "-cert.pub"
 		}
 		out = cmp.Or(out, cli.StandardStream)
-		if err := canWrite(e, out); err != nil {
+		if err := canWrite(out); err != nil {
 			return err
 		}
 		req.RequestId, req.Name, req.PublicKey = e.Flags.RequestID, args[0], string(text)
@@ -166,7 +166,7 @@ func caToken(e *cli.Env) *cobra.Command {
 	req := &vaultpb.IssueJWTRequest{}
 	var out string
 	c := ofIssuer(e, "token NAME", "Get a signed token (JWT) for another service", func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := canWrite(e, out); err != nil {
+		if err := canWrite(out); err != nil {
 			return err
 		}
 		req.Name = args[0]

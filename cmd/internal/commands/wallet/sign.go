@@ -85,7 +85,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 	c := ofWallet(e, "sign", "Sign a transaction or a message that the wallet's rules allow",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			if out != "" && out != cli.StandardStream { // before anything is spent
-				if err := e.MayReplace(out); err != nil {
+				if err := cli.MayReplace(out); err != nil {
 					return err
 				}
 			}
