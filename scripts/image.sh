@@ -39,7 +39,7 @@ find "$context/rootfs" -exec touch -h -d "@$committed" {} +
 cp Dockerfile .dockerignore "$context"
 
 docker build --quiet --network none --tag "$tag" \
-  --build-arg VERSION="$(git describe --tags --always --dirty 2>/dev/null || echo devel)" \
+  --build-arg VERSION="$(<cmd/internal/version/VERSION)" \
   --build-arg REVISION="$revision" \
   --build-arg CREATED="$(date -u -d "@$committed" +%Y-%m-%dT%H:%M:%SZ)" \
   "$context" >/dev/null

@@ -6,6 +6,7 @@
 #   ./scripts/release.sh --trial                                   any commit, and neither a key nor the network; GOTOOLCHAIN=local spares it the Go of go.mod
 #   ./scripts/release.sh --trial --target deb                      only that target: amd64, arm64, amd64_fips, deb or sbom; repeatable
 #
+# The number is in cmd/internal/version/VERSION. Go needs three parts in a tag, so release 0.4 has the tag v0.4.0.
 # CONCLAVE_VULNDB=file:///FOLDER is a copy of the vulnerability database, where vuln.go.dev cannot be reached: golang.org/x/vulndb has one in data/osv.
 set -euo pipefail
 umask 022 # the packages' files have the modes they are made with
@@ -13,7 +14,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 say() { printf '%s\n' "release: $*" >&2; }
 die() { say "$*"; exit 1; }
-usage() { say "$*"; sed -n '2,9s/^# \{0,1\}//p' scripts/release.sh >&2; exit 2; }
+usage() { say "$*"; sed -n '2,10s/^# \{0,1\}//p' scripts/release.sh >&2; exit 2; }
 
 trial= targets=
 while [ $# -gt 0 ]; do
@@ -31,15 +32,19 @@ while [ $# -gt 0 ]; do
 done
 wanted() { [[ -z $targets || $targets == *" $1 "* ]]; }
 
+version=$(<cmd/internal/version/VERSION)
+tag=v$(sed -E 's/^([0-9]+[.][0-9]+)(-|$)/\1.0\2/' <<<"$version")
+# go install and the SBOM take their version from the tag, so it must agree with what the program says, even in a trial.
+tags=$(git tag --points-at HEAD --list 'v[0-9]*' 2>/dev/null) || tags=
+[[ -z $tags || $tags == "$tag" ]] || die "this commit has the tag ${tags//$'\n'/, }, but cmd/internal/version/VERSION says $version, whose tag is $tag"
 if [ -z "$trial" ]; then
+  [[ $version != *-dev ]] || die "$version is a build between releases; write the release's number to cmd/internal/version/VERSION, or add --trial"
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
-  version=$(git describe --tags --exact-match --match 'v*' 2>/dev/null) || die "this commit has no tag; make one: git tag -s v1.2.3"
+  [ -n "$tags" ] || die "this commit has no tag; make one: git tag -s $tag"
   [ -r "${CONCLAVE_RELEASE_KEY:-}" ] || die "name the SSH key to sign with in CONCLAVE_RELEASE_KEY"
   GOTOOLCHAIN=
-else
-  version=$(git describe --tags --exact-match --match 'v*' 2>/dev/null) || version=v0.0.0-$(git rev-parse --short=12 HEAD)
 fi
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || echo 0)
 GOTOOLCHAIN=${GOTOOLCHAIN:-$(awk '$1 == "toolchain" { print $2 }' go.mod)}
 export GOTOOLCHAIN SOURCE_DATE_EPOCH LC_ALL=C TZ=UTC GOFIPS140=off
 export GOFLAGS="-trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w" # compiles as build.sh does, so that each package is compiled once
@@ -79,7 +84,7 @@ fi
 # The archive that ends in _fips has Go's frozen FIPS 140-3 module. Its version is written out: "certified" would change its meaning with the toolchain.
 for kind in amd64 arm64 amd64_fips; do
   wanted "$kind" || continue
-  name=conclave_${version#v}_linux_$kind arch=${kind%_fips} module=off
+  name=conclave_${version}_linux_$kind arch=${kind%_fips} module=off
   [ "$kind" = "$arch" ] || module=v1.0.0
   dir=$work/$name
   install -d "$dir"
@@ -109,9 +114,10 @@ if wanted deb; then
   "$root/usr/bin/conclave" completion zsh >"$root/usr/share/zsh/vendor-completions/_conclave"
   install -m 0755 scripts/package/postinst scripts/package/postrm "$root/DEBIAN"
   glibc=$(objdump -T "$root/usr/bin/conclave" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1)
+  # A tilde sorts before everything else, so 0.4 upgrades 0.4~dev. With a hyphen, dpkg would take "dev" for a later revision.
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: conclave
-Version: $(tr - "~" <<<"${version#v}")
+Version: $(tr - "~" <<<"$version")
 Architecture: $arch
 Maintainer: The Conclave authors <conclave@users.noreply.github.com>
 Section: admin
@@ -124,14 +130,14 @@ Description: distributed, replicated key vault
  at once. Custodians share the master key, and nobody opens it alone.
 CONTROL
   still "$root"
-  dpkg-deb --build --root-owner-group -Zxz "$root" "$out/conclave_${version#v}_$arch.deb" >&2
+  dpkg-deb --build --root-owner-group -Zxz "$root" "$out/conclave_${version}_$arch.deb" >&2
 fi
 
 if wanted sbom; then
   say "SBOM (CycloneDX)"
   go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main cmd/conclave -output "$work/sbom.json" . 2>"$work/sbom.log" ||
     { cat "$work/sbom.log" >&2; exit 1; }
-  sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/conclave_${version#v}.sbom.json"
+  sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/conclave_${version}.sbom.json"
 fi
 
 (cd "$out" && sha256sum -- * >SHA256SUMS)

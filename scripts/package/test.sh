@@ -19,8 +19,20 @@ commit=$(git stash create)
 for place in "$a" "$b"; do
   git clone -q --no-tags . "$place"
   git -C "$place" checkout -q --detach "${commit:-HEAD}"
-  git -C "$place" tag v0.0.1
 done
+version=$(<cmd/internal/version/VERSION)
+
+# refused TEXT ARGUMENT...: release.sh fails, and says this.
+refused() {
+  if "$a/scripts/release.sh" "${@:2}" 2>"$dir/log"; then die "release.sh ${*:2} succeeded, but should have said: $1"; fi
+  grep -qF "$1" "$dir/log" || die "release.sh ${*:2} did not say \"$1\": $(tail "$dir/log")"
+}
+git -C "$a" tag v0.0.1
+refused "has the tag v0.0.1, but cmd/internal/version/VERSION says $version" --trial
+git -C "$a" tag -d v0.0.1 >/dev/null
+[[ $version != *-dev ]] || refused "$version is a build between releases"
+refused "there is no target 'rpm'" --trial --target rpm
+
 ssh-keygen -q -t ed25519 -N '' -C test -f "$dir/key"
 
 # A database with one vulnerability, which the program contains.
@@ -34,13 +46,10 @@ OSV
 GOTOOLCHAIN=$(go env GOVERSION)   # what the other tests have compiled is used again
 export DPKG_DEB_COMPRESSOR_LEVEL=1 # spares half of the time
 export GOTOOLCHAIN CONCLAVE_RELEASE_KEY=$dir/key CONCLAVE_VULNDB=file://$dir/db
-if "$a/scripts/release.sh" --trial 2>"$dir/log"; then die "a release with a known vulnerability was made"; fi
-grep -q 'the program contains GO-2000-0001' "$dir/log" || die "a release with a known vulnerability failed for another reason: $(tail "$dir/log")"
+refused 'the program contains GO-2000-0001' --trial
 
 export CONCLAVE_VULNREASON="GO-2000-0001 is invented."
 "$a/scripts/release.sh" --trial "${only[@]}"
-if "$a/scripts/release.sh" --trial --target rpm 2>"$dir/log"; then die "an unknown target was accepted"; fi
-grep -q "there is no target 'rpm'" "$dir/log"
 
 # The second release is made in parts, which must add up to the first.
 again() {
@@ -59,16 +68,17 @@ grep -q 'Found in: go.etcd.io/bbolt' vulnerabilities.txt || die "the vulnerabili
 
 # holds FILE...: the list on standard input has these, and besides them folders and the commands' manual pages only.
 holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z0-9-]*[.]1[.]gz$' | sort) || die "an archive holds other files than it should"; }
-has_version() { env -i "$1" version | grep -x 'version *v0.0.1' >/dev/null || die "$1 does not say its version: $(env -i "$1" version)"; }
+has_version() { env -i "$1" version | grep -x "version *$version" >/dev/null || die "$1 does not say its version: $(env -i "$1" version)"; }
 for kind in "${archives[@]}"; do
-  name=conclave_0.0.1_linux_$kind arch=${kind%_fips}
+  name=conclave_${version}_linux_$kind arch=${kind%_fips}
   tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml}
   tar -xzf "$name.tar.gz" -C "$dir"
   go version -m "$dir/$name/conclave" | grep -q "GOARCH=$arch" || die "$name has a program for another machine"
   [ "$arch" != "$(go env GOARCH)" ] || has_version "$dir/$name/conclave"
   [ "$kind" != "$(go env GOARCH)_fips" ] || "$a/scripts/package/fips.sh" "$dir/$name/conclave"
 done
-deb=$(echo ./*.deb)
+deb=./conclave_${version}_$(dpkg --print-architecture).deb
+[ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"
 dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave,lib/{systemd/system/conclave.service,{sysusers,tmpfiles}.d/conclave.conf}} \
   ./usr/share/{conclave/{alerts.yml,dashboard.json},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{README.md,SECURITY.md,commands.md,copyright,node.yaml}}
 dpkg-deb -x "$deb" "$dir/deb"
@@ -99,6 +109,7 @@ done
 # version stays out of the real one, which serves the dependencies. Those are compiled already, and our packages are not optimised.
 module=$(go -C "$a" list -m) downloads=$(go env GOMODCACHE)/cache/download
 go -C "$a" mod download
+git -C "$a" tag v0.0.1
 cd "$dir"
 GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$a.insteadOf" GIT_CONFIG_VALUE_0="https://$module" \
   GOPROXY=file://$downloads GONOPROXY=$module GOSUMDB=off GOMODCACHE=$dir/modules GOBIN=$dir/bin GOFLAGS=-modcacherw \

@@ -457,7 +457,7 @@ func TestACheckpointFromBeforeAMigrationIsNamed(t *testing.T) {
 		}
 		return handle(ctx, req)
 	})
-	for size, says := range map[string]string{"3": "is of release f15aee9", "4": "does not continue"} {
+	for size, says := range map[string]string{"3": "is of release 0.1", "4": "does not continue"} {
 		lines[1] = size
 		v.get("log?earlier="+url.QueryEscape(strings.Join(lines, "\n"))).says(says, "!It continues")
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -28,7 +29,7 @@ var words = template.FuncMap{
 	"join": func(all []string) string { return strings.Join(all, ", ") },
 	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
-	"lastUse": lastUse, "counted": counted, "clip": clip,
+	"lastUse": lastUse, "counted": counted, "clip": clip, "release": advice.Release,
 
 	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,
 }

@@ -154,7 +154,7 @@ func (r Request) check() error {
 	case (r.Generation != 0) != (r.Begin.Newcomer != nil):
 		return errors.New("it asks for shares in a recovery, which needs none, or for no shares to open a backup")
 	case r.Migrates() && (r.Generation == 0 || !r.Begin.Complete):
-		return errors.New("it is for a cluster of release f15aee9, and is not a migration")
+		return errors.New("it is for a cluster of release 0.1, and is not a migration")
 	case r.Rehearsal && r.Generation == 0:
 		return errors.New("only a backup is rehearsed")
 	}
@@ -219,7 +219,7 @@ func (r Request) Describe() string {
 		return out.String()
 	}
 	if r.Migrates() {
-		fmt.Fprintf(&out, "Cluster %s is to move from release f15aee9 to this one, on the new node %s\n", r.Roster().ClusterID, r.Node().ID)
+		fmt.Fprintf(&out, "Cluster %s is to move from release 0.1 to this one, on the new node %s\n", r.Roster().ClusterID, r.Node().ID)
 		say("with", "one former node's data, up to entry %d of %s", r.Begin.Base, r.Until)
 		say("given up", "%s: the former nodes must be stopped, and stay stopped", strings.Join(texts(r.GivenUp()), ", "))
 		say("keys", "can be used at once: you confirm that nothing was revoked since")

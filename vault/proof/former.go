@@ -11,7 +11,10 @@ import (
 )
 
 // FormerRelease wrote exports, proofs and checkpoints in today's forms, but with another layout of events under the same version number.
-const FormerRelease = "f15aee9"
+const FormerRelease = "0.1"
+
+// FormerCommit names FormerRelease in JSON output. Programs compare this value, so it stays a commit.
+const FormerCommit = "f15aee9"
 
 // ErrFormer is returned for a file of FormerRelease by a verification that was not given its Layout. It says nothing about the
 // file's integrity.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -79,7 +80,7 @@ var usual = map[string]string{
 // brief is an answer without what is empty, as usual, or for programs.
 func brief(answer any, o Object) Object {
 	hidden := map[string]bool{}
-	switch answer.(type) {
+	switch answer := answer.(type) {
 	case *vaultpb.KeyReply:
 		hidden = map[string]bool{"id": true, "still_admitted": true} // which is said as a warning
 	case *vaultpb.IssuerReply:
@@ -88,6 +89,7 @@ func brief(answer any, o Object) Object {
 		for _, name := range strings.Fields("node master_generation roster_version log_size feature_level keys_left destroyed_keys names_left roster_gone held_since needed_datacenters unsealed_datacenter may_decrypt") {
 			hidden[name] = true
 		}
+		o = o.With("release", advice.Releases(answer.GetNodes())) // a column would make the table wider than a terminal
 	case *vaultpb.ImportKeyReply: // it is in the file, or follows
 		hidden = map[string]bool{"public_key": true}
 	}

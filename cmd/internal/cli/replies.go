@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -25,11 +26,13 @@ var effectTable = Layout{ColumnsOf("key", "version", "control", "why"), ColumnsO
 // digestShown is how much of a state digest a table shows: enough to see that two differ.
 const digestShown = 12
 
+var releaseColumn = Column{"RELEASE", func(o Object) any { return advice.Release(TextOf(o.Get("version"))) }} // any: as in Column
+
 var statusTable = Layout{
 	[]Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied"), protectionColumn},
 	append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
 		Column{"DIGEST", func(o Object) any { digest := TextOf(o.Get("digest")); return digest[:min(len(digest), digestShown)] }},
-		As("at", "digest_index"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
+		As("at", "digest_index"), releaseColumn, protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
 
 // KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.

@@ -13,7 +13,8 @@ import (
 // Build describes what this program was built from.
 func Build() Object {
 	o := Object{
-		{"version", version.String()}, {"commit", ""}, {"modified", false}, {"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
+		{"version", version.String()}, {"commit", version.Commit()}, {"modified", false},
+		{"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
 		{"formats", fmt.Sprintf("up to feature level %d; opens or migrates the data of earlier releases", fsm.FeatureLevel)},
 		{"fips_module", hsm.GoModule()},
 	}
@@ -23,8 +24,6 @@ func Build() Object {
 	}
 	for _, s := range info.Settings {
 		switch s.Key {
-		case "vcs.revision":
-			o[1].Value = s.Value
 		case "vcs.modified":
 			o[2].Value = s.Value == "true"
 		case "CGO_ENABLED":

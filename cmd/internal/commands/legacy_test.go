@@ -137,15 +137,15 @@ func TestChangedOldFilesDoNotVerify(t *testing.T) {
 	before, _, _ := bytes.Cut(o.file("said/log.jsonl"), []byte("laptop stolen"))
 	leaf := fmt.Sprint(bytes.Count(before, []byte("\n")) - 1)
 	o.replace("said/log.jsonl", "laptop stolen", "routine check")
-	o.fails(1, "log verify @said/log.jsonl", "leaf "+leaf+":", "f15aee9")
+	o.fails(1, "log verify @said/log.jsonl", "leaf "+leaf+":", "release 0.1")
 	out, _ := o.fails(1, "log verify @said/log.jsonl -o json")
 	if got := decoded[members](o, out); string(got["ok"]) != "false" || string(got["leaf"]) != leaf || string(got["release"]) != `"f15aee9"` {
 		t.Errorf("the finding: %s", out)
 	}
 	o.replace("said/history/late_compromised.proof.jsonl", "laptop stolen", "routine check")
-	o.fails(1, "log verify @said/history/late_compromised.proof.jsonl", "leaf ", "f15aee9")
+	o.fails(1, "log verify @said/history/late_compromised.proof.jsonl", "leaf ", "release 0.1")
 	o.replace("n1/data/usage/00000000000000000000.seg", "admin", "alice")
-	o.fails(1, "usage verify --data-dir @n1/data", "record 2,", "changed", "f15aee9")
+	o.fails(1, "usage verify --data-dir @n1/data", "record 2,", "changed", "release 0.1")
 	o.fails(1, "usage list --data-dir @n1/data", "record 2,", "changed")
 }
 
@@ -163,7 +163,7 @@ func TestCommandsThatCannotUseOldFilesNameTheRelease(t *testing.T) {
 		"usage verify --data-dir @n1/data --log-key @n1/pin": {1, "leave out --log-key"},
 		"usage list --data-dir @n1/data --log-key @n1/pin":   {1, "leave out --log-key"},
 	} {
-		_, said := o.fails(want.code, line, "f15aee9", want.next)
+		_, said := o.fails(want.code, line, "release 0.1", want.next)
 		if strings.Contains(said, "damaged") || strings.Contains(said, "does not verify") {
 			t.Errorf("%s: %s", line, said)
 		}

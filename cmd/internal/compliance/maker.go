@@ -55,7 +55,7 @@ func issued(leaf []byte) (issue, error) {
 		return issue{}, errors.New("the event records no certificate")
 	}
 	if m == nil {
-		return issue{}, errors.New("release f15aee9 issued it, and did not log its key; renew it first: conclave pki renew")
+		return issue{}, errors.New("release 0.1 issued it, and did not log its key; renew it first: conclave pki renew")
 	}
 	ends, err := time.Parse(time.RFC3339, m[3])
 	return issue{e, fsm.Role(m[1]), m[1] + "/" + m[2], m[4], ends}, err

@@ -27,8 +27,8 @@ func (h *Holder) keepForRollback(clusterID string, say Progress) error {
 		err = wholefile.Create(h.path+rollbackSuffix, content, 0o600)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("keeping a copy of the identity file for release f15aee9: %w", err)
+		return fmt.Errorf("keeping a copy of the identity file for release 0.1: %w", err)
 	}
-	say.sayf("%s is your identity file as release f15aee9 reads it. Delete it when the migration is complete.", h.path+rollbackSuffix)
+	say.sayf("%s is your identity file as release 0.1 reads it. Delete it when the migration is complete.", h.path+rollbackSuffix)
 	return nil
 }

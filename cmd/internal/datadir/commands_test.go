@@ -205,7 +205,7 @@ func TestADirectoryOfF15aee9IsLeftUntouched(t *testing.T) {
 			m := machine{legacytest.Unpack(t)}
 			m.configure(t)
 			prepare(t, m)
-			refusedByEveryCommand(t, m, "written by release f15aee9", "intact", "conclave help migrate")
+			refusedByEveryCommand(t, m, "written by release 0.1", "intact", "conclave help migrate")
 		})
 	}
 }

@@ -54,19 +54,19 @@ func Check(dir string) error {
 	case err != nil:
 		return newer(dir, err)
 	case own.ofF15aee9():
-		return older(dir, "release f15aee9", migrateAdvice)
+		return older(dir, "release 0.1", migrateAdvice)
 	case spare.Format == Format: // whatever else looks old is damage, which the node repairs
 		return nil
 	case own.ofFormat1():
 		return older(dir, "an unreleased build with data format 1",
 			"Start that build, save a backup with it (conclave backup save), and restore the backup on a new node: conclave help all-is-lost")
 	case oldLogs && own.Format != Format: // the membership is lost or unreadable, and the two wrote the same headers
-		return older(dir, "release f15aee9, or by an unreleased build with data format 1", migrateAdvice)
+		return older(dir, "release 0.1, or by an unreleased build with data format 1", migrateAdvice)
 	}
 	return nil
 }
 
-const migrateAdvice = "Release f15aee9 still runs on it. To move the cluster to this release, see: conclave help migrate"
+const migrateAdvice = "Release 0.1 still runs on it. To move the cluster to this release, see: conclave help migrate"
 
 func older(dir, writer, advice string) error {
 	return fmt.Errorf("the data directory %s was written by %s, and %w. It was left intact; keep it. %s", dir, writer, ErrOlder, advice)

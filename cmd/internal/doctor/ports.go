@@ -391,7 +391,7 @@ func versions(s *vaultpb.StatusReply) Result {
 	var all, nodes []string
 	for _, n := range s.GetNodes() {
 		if v := n.GetVersion(); v != "" {
-			nodes = append(nodes, n.GetId()+" "+v)
+			nodes = append(nodes, n.GetId()+" "+advice.Release(v))
 			if !slices.Contains(all, v) {
 				all = append(all, v)
 			}
@@ -401,7 +401,7 @@ func versions(s *vaultpb.StatusReply) Result {
 	case 0:
 		return absent(name, "no node reports its version")
 	case 1:
-		return good(name, "all of %d nodes run %s", len(nodes), all[0])
+		return good(name, "all of %d nodes run %s", len(nodes), advice.Release(all[0]))
 	}
 	return warn(name, strings.Join(nodes, ", "), "finish the upgrade: all nodes should run the same version")
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNotLegacy means that a directory is not the data directory of a node of release f15aee9.
-var ErrNotLegacy = errors.New("not a data directory of release f15aee9")
+var ErrNotLegacy = errors.New("not a data directory of release 0.1")
 
 // Node is what the data directory of a stopped node holds.
 type Node struct {

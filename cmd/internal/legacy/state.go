@@ -59,8 +59,8 @@ func (s *State) checkLevel() error {
 	if s.level == releasedLevel {
 		return nil
 	}
-	return fmt.Errorf("the cluster was at feature level %d of its release, so a build from before f15aee9 initialised it: "+
-		"with f15aee9, raise the level to %d and let the node take a snapshot (snapshot.threshold)", s.level, releasedLevel)
+	return fmt.Errorf("the cluster was at feature level %d of its release, so a build from before 0.1 initialised it: "+
+		"with 0.1, raise the level to %d and let the node take a snapshot (snapshot.threshold)", s.level, releasedLevel)
 }
 
 // Inheritance converts the state for today's state machine. The caller adds what the lifecycle log says. The result shares memory

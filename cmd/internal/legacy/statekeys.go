@@ -183,7 +183,7 @@ func (s *State) changeState(e entry, event fsm.Event, k *fsm.Key, v *fsm.KeyVers
 	case "key.destroyed":
 		destructionOf(v).DoneAt = s.now
 	default:
-		return fmt.Errorf("release f15aee9 has no action %q", event.Action)
+		return fmt.Errorf("release 0.1 has no action %q", event.Action)
 	}
 	return err
 }

@@ -171,8 +171,8 @@ func TestMistakesAreNamed(t *testing.T) {
 	m := newMachines(t)
 	from, out := filepath.Join(m.former, "n1", "node.yaml"), "--out="+m.request()
 	fails(t, "give either --out", m.migrate()...)
-	fails(t, "release f15aee9", "migrate", "--from", from, "--config", from, out)
-	fails(t, "not a data directory of release f15aee9", "migrate", "--from", filepath.Join(m.next, "node.yaml"), "--config",
+	fails(t, "release 0.1", "migrate", "--from", from, "--config", from, out)
+	fails(t, "not a data directory of release 0.1", "migrate", "--from", filepath.Join(m.next, "node.yaml"), "--config",
 		filepath.Join(newMachines(t).next, "node.yaml"), out)
 
 	inside := filepath.Join(m.former, "n1", "inside.yaml")

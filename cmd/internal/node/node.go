@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport"
@@ -371,7 +372,8 @@ func (n *node) serve(ctx context.Context) error {
 	})
 	health := start("health", n.health.Run)
 	status := start("status", n.showStatus)
-	n.log.Info("running", "api", n.cfg.API.Advertise, "cluster", n.cfg.Cluster.Advertise, "version", n.version)
+	n.log.Info("running", "api", n.cfg.API.Advertise, "cluster", n.cfg.Cluster.Advertise, "version", n.version,
+		"commit", version.Commit())
 	var reason error
 	select {
 	case <-ctx.Done():

@@ -19,7 +19,7 @@ func TestARestoreIdentifiesALogOfF15aee9(t *testing.T) {
 	before := filesIn(t, dir)
 	for _, log := range []string{dir, filepath.Join(dir, datadir.JournalDir)} {
 		_, err := openLater(log, backup.Manifest{}, nil)
-		if !errors.Is(err, datadir.ErrOlder) || !strings.Contains(err.Error(), "release f15aee9") {
+		if !errors.Is(err, datadir.ErrOlder) || !strings.Contains(err.Error(), "release 0.1") {
 			t.Errorf("--log %s: %v", log, err)
 		}
 	}

@@ -2,7 +2,8 @@ apiVersion: v2
 name: conclave
 description: A Conclave cluster, a distributed key vault
 type: application
-version: 0.1.0
-appVersion: dev
+# Helm cannot read cmd/internal/version/VERSION, so a test keeps these two equal to it. A chart's version needs three parts.
+version: 0.4.0-dev
+appVersion: "0.4-dev"
 kubeVersion: ">=1.29.0-0"
 home: https://github.com/conclave-vault/conclave

@@ -6,7 +6,7 @@ replicas: 3
 # No image is published. Build one with scripts/image.sh, and push it to your registry.
 image:
   repository: conclave
-  tag: "" # empty: the chart's appVersion
+  tag: dev # as scripts/image.sh tags it by default; empty: the chart's appVersion
   digest: "" # sha256:…; it wins over the tag
   pullPolicy: IfNotPresent
   pullSecrets: [] # names

@@ -21,7 +21,7 @@ func withRelease(o cli.Object, former bool) cli.Object {
 	if !former {
 		return o
 	}
-	return append(o, cli.Object{{Name: "release", Value: proof.FormerRelease}}...)
+	return append(o, cli.Object{{Name: "release", Value: proof.FormerCommit}}...)
 }
 
 // formerError is a failure to verify a file of release f15aee9.

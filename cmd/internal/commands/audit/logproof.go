@@ -429,7 +429,7 @@ func printReport(e *cli.Env, r proof.Report) error {
 		o = append(o, cli.Object{{Name: "continues", Value: r.From}}...)
 	}
 	if r.FormerFrom {
-		o = append(o, cli.Object{{Name: "continues_release", Value: proof.FormerRelease}}...)
+		o = append(o, cli.Object{{Name: "continues_release", Value: proof.FormerCommit}}...)
 	}
 	if !r.Last.IsZero() {
 		o = append(o, cli.Object{{Name: "last_event", Value: r.Last.UTC()}}...)

@@ -58,7 +58,7 @@ there.
 With --from, also verify that the log is consistent with a checkpoint that you saved earlier. This shows that nothing before that
 checkpoint was rewritten.
 
-You can also verify exports and proofs from release f15aee9, and verify a migrated log against a checkpoint from that release
+You can also verify exports and proofs from release 0.1, and verify a migrated log against a checkpoint from that release
 (conclave help migrate).`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if kept.dir != "" && len(args) == 1 {

@@ -77,7 +77,7 @@ A line with the outcome not-recorded marks where a node could not record uses, o
 With --data-dir, the records are read from files, such as an archive or the disk of a former node. The files are encrypted, so you
 also need --log-key. They identify keys by ID. If you have specified a cluster, the command asks it for the key names.
 
-Files from release f15aee9 are not encrypted, and need only --data-dir.`,
+Files from release 0.1 are not encrypted, and need only --data-dir.`,
 		Example: `  conclave usage list --key payments/eu --since 24h
   conclave usage list --actor ada --action sign --since 7d --until 1d
   conclave usage list --result refused
@@ -288,7 +288,7 @@ With --node, the log is compared with that node's anchors in the lifecycle log. 
 who has the log key. The anchors come from the cluster or, with --log, from an export, which is verified first. The last minute may
 not be anchored yet.
 
-A log from release f15aee9 has neither authenticated records nor anchors. Verify it without --log-key and --node.
+A log from release 0.1 has neither authenticated records nor anchors. Verify it without --log-key and --node.
 
 An archive lacks the most recent records. Pass the directory that has them with --continued-in, or exclude later anchors with
 --until. Also use --until if another machine has since taken over the node's name.`,

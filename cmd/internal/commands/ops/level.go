@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -28,8 +29,13 @@ func levelShow(e *cli.Env) *cobra.Command {
 			}
 			nodes := []any{}
 			for _, n := range reply.GetNodes() {
+				version := n.GetVersion()
+				if !e.Structured() {
+					version = advice.Release(version)
+				}
 				nodes = append(nodes, cli.Object{
-					{Name: "id", Value: n.GetId()}, {Name: "understands", Value: n.GetUnderstands()}, {Name: "version", Value: n.GetVersion()}, {Name: "error", Value: n.GetError()},
+					{Name: "id", Value: n.GetId()}, {Name: "understands", Value: n.GetUnderstands()},
+					{Name: "version", Value: version}, {Name: "error", Value: n.GetError()},
 				})
 			}
 			return e.Print(cli.Object{{Name: "feature_level", Value: reply.GetFeatureLevel()}, {Name: "nodes", Value: nodes}})
@@ -62,10 +68,18 @@ Every node must respond and support the level. This cannot be undone: an older r
 			}
 			req.Level = nextLevel(status)
 			reply, err := c.RaiseFeatureLevel(cmd.Context(), req)
-			if err == nil && req.GetLevel() == status.GetFeatureLevel() {
+			if err != nil {
+				return err
+			}
+			if req.GetLevel() == status.GetFeatureLevel() {
 				e.Say("the cluster is already at feature level %d, the newest", req.GetLevel())
 			}
-			return e.Show(reply, err)
+			// A cluster that skipped a release is more than one level behind. Each raise ends the rollback to another release.
+			status.FeatureLevel = reply.GetFeatureLevel()
+			for _, notice := range advice.Notices(status) {
+				e.Say("%s", notice)
+			}
+			return e.Print(reply)
 		}),
 	}
 }

@@ -434,7 +434,7 @@ func canVouch(ctx context.Context, c *client.Client) error {
 	if ca, err := x509.ParseCertificate(present.GetCertificate()); err != nil || !ca.MaxPathLenZero {
 		return nil
 	}
-	return errors.New("the current CA came from release f15aee9 and cannot cross-sign a new one: no client could connect until it has " +
+	return errors.New("the current CA came from release 0.1 and cannot cross-sign a new one: no client could connect until it has " +
 		"the new ca.crt from a node's data directory. If you are ready for that, add --force")
 }
 
