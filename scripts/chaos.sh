@@ -8,11 +8,12 @@
 #   CHAOS_MINUTES=10 ./scripts/chaos.sh --nodes 5 --seed 7
 #   CONCLAVE_LONG=1 ./scripts/chaos.sh       at least 500 faults
 #   ./scripts/chaos.sh --no-containers       not in containers, too, where a Docker engine answers (else 45 seconds more, on the compose cluster)
-#   ./scripts/chaos.sh --planted             must fail: builds without the lease check, the second check, that of a batch, or the durable record
+#   ./scripts/chaos.sh --planted             shows that the campaign catches programs that lack a rule: see planted.sh
 #
 # Other arguments go to the campaign: go run ./cmd/e2e/chaos -help
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+[ "${1:-}" != --planted ] || exec ./scripts/planted.sh campaign "${@:2}"
 
 work=$(mktemp -d -t conclave-chaos-XXXXXX)
 keep=
@@ -34,57 +35,6 @@ if [ "${CONCLAVE_LONG:-}" = 1 ]; then
 fi
 
 go build -o "$work/chaos" ./cmd/e2e/chaos
-
-# tree copies the sources, as they are now, to a folder of their own.
-tree() {
-  mkdir -p "$1"
-  git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$1"
-}
-
-# plant NAME FILE SED… builds the program from a copy of the sources in which one rule is taken out of the files that enforce it.
-plant() {
-  local name=$1
-  tree "$work/$name.src"
-  echo "== planted: $name"
-  shift
-  while [ $# -gt 0 ]; do
-    sed -i -E "$2" "$work/$name.src/$1"
-    if diff -U0 "$1" "$work/$name.src/$1" | tail -n +3; then
-      echo "the rule \"$name\" is not where this script looks for it, in $1" >&2
-      exit 2
-    fi
-    shift 2
-  done
-  (cd "$work/$name.src" && go build -o "$work/$name" ./cmd/conclave)
-}
-
-# caught NAME ARGS… runs the campaign on a planted build and demands that it fails because of violations.
-caught() {
-  local name=$1 code=0
-  shift
-  "$work/chaos" -binary "$work/$name" -dir "$work/$name.run" -calm 10 "$@" | tee "$work/$name.log" || code=$?
-  if [ "$code" -ne 1 ] || ! tail -n 2 "$work/$name.log" | grep -Eq '^violations: [1-9]'; then
-    echo "planted: $name: NOT CAUGHT (exit $code)" >&2
-    exit 1
-  fi
-  echo "planted: $name: caught"
-}
-
-if [ "${1:-}" = --planted ]; then
-  shift
-  plant no-lease-check cluster/lease/holder.go 's/^(func \(l Lease\) Valid\(\) bool \{).*$/\1 return true }/; s/^(func \(l Lease\) ValidSurely\(\) bool \{)$/\1\n\treturn true/'
-  # The guard checks again after the HSM, and the pipeline once more as the reply is written. Either hides the loss of the other.
-  plant no-second-check vault/guard/check.go 's/^(func \(g \*Guard\) checkAgain\(.*\) \(verdict, error\) \{)$/\1\n\treturn first, nil/' \
-    transport/pipeline/exit.go 's/^(func \(c \*call\) Leaves\(.*\) \{)$/\1\n\treturn/'
-  plant no-durable-record vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/\treturn nil\n&/'
-  # Only uses that share a record lose both checks, so only a batch can show it.
-  plant no-batch-check vault/guard/release.go 's/^\t\tg\.leaves\(ctx, req, v\)$/\t\tif req.count == 0 {\n&\n}/; s/^\tv, err := g\.checkAgain\(ctx, req, first\)$/\tif req.count > 0 {\nreturn first, nil\n}\n&/'
-  caught no-lease-check -only "a node cut" -length 20s "$@"
-  caught no-second-check -only "a node paused at work" -length 30s "$@"
-  caught no-batch-check -only "a node paused at work" -length 2m "$@"
-  caught no-durable-record -only "a node killed" -length 10s "$@"
-  exit 0
-fi
 
 # engine says why no container engine can be used here, or nothing.
 engine() {

@@ -1,175 +1,87 @@
 package scripts_test
 
 import (
-	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
-	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
-	"time"
 )
 
-// sandbox is a directory with a copy of the test scripts, and one package in each of the core directories.
-type sandbox string
-
-func newSandbox(t *testing.T) sandbox {
+// checkoutFiles lists the checkout without git, which the quick run does not need.
+func checkoutFiles(t *testing.T) (files []string) {
 	t.Helper()
-	s := sandbox(t.TempDir())
-	if err := os.CopyFS(filepath.Join(string(s), "scripts", "test"), os.DirFS("test")); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile("test.sh")
+	err := fs.WalkDir(os.DirFS(".."), ".", func(name string, _ fs.DirEntry, err error) error {
+		if name == ".git" || name == ".cache" {
+			return fs.SkipDir
+		}
+		files = append(files, name)
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.add(t, "scripts/test.sh", string(text))
-	for _, dir := range []string{"cluster", "fsm", "hsm", "vault", "transport"} {
-		s.add(t, dir+"/doc.go", "package "+dir+"\n")
-	}
-	return s
+	return files
 }
 
-// add appends text to a file, which need not exist.
-func (s sandbox) add(t *testing.T, name, text string) {
+// checkout runs scripts in the real checkout. Go's test cache notices changes only in directories that the test process reads.
+func checkout(t *testing.T) sandbox {
 	t.Helper()
-	name = filepath.Join(string(s), name)
-	before, err := os.ReadFile(name)
-	if errors.Is(err, os.ErrNotExist) {
-		err = os.MkdirAll(filepath.Dir(name), 0o755)
-	}
-	if err := errors.Join(err, os.WriteFile(name, append(before, text...), 0o644)); err != nil {
+	if _, err := os.ReadDir("test"); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// bash returns what a script prints on standard output. Git sees neither the user's configuration nor an enclosing repository.
-func (s sandbox) bash(t *testing.T, script string) string {
-	t.Helper()
-	var stderr strings.Builder
-	cmd := exec.Command("bash", "-e", "-c", script)
-	cmd.Dir, cmd.Stderr = string(s), &stderr
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GIT_") }),
-		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1", "GIT_CEILING_DIRECTORIES="+filepath.Dir(string(s)))
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
-	}
-	return string(out)
-}
-
-// plan returns the names of the parts that `test.sh plan` prints.
-func (s sandbox) plan(t *testing.T, args string) string {
-	t.Helper()
-	var names []string
-	for line := range strings.Lines(s.bash(t, "bash scripts/test.sh plan "+args)) {
-		names = append(names, strings.Fields(line)[0])
-	}
-	return strings.Join(names, " ")
-}
-
-func (s sandbox) commit(t *testing.T, age time.Duration, file string) {
-	t.Helper()
-	s.add(t, file, "changed\n")
-	s.bash(t, fmt.Sprintf(`git init -q; git add -A
-		GIT_COMMITTER_DATE='@%d +0000' git -c user.name=test -c user.email=test@example.com commit -qm change`, time.Now().Add(-age).Unix()))
+	return ".."
 }
 
 func TestAChangeSelectsItsParts(t *testing.T) {
 	t.Parallel()
-	s := newSandbox(t)
-	for files, want := range map[string]string{
-		"README.md fsm/DESIGN.md":                      "",
-		"fsm/key.go cmd/internal/commands/keys/key.go": "vet static lint replay full e2e chaos upgrade migrate compose dear race",
-		"vault/keys_test.go":                           "vet static lint dear race",
-		"transport/kms/kms.go":                         "vet static lint full e2e chaos upgrade compose dear race kubernetes",
-		"transport/vaultpb/vault.proto":                "generate api full e2e chaos upgrade compose race modules",
-		"cmd/internal/legacy/state.go":                 "vet static lint e2e chaos upgrade migrate compose dear",
-		"cmd/e2e/releases/releases.go":                 "vet static lint replay e2e upgrade migrate dear",
-		"docs/guides/sops.md":                          "e2e dear sops",
-		"interop/acme/certbot_test.go":                 "lint modules certbot",
-		"interop/tools/cosign/go.mod":                  "modules cosign",
-		"scripts/package/helm/templates/service.yml":   "helm",
-	} {
-		if got := s.plan(t, "-- "+files); got != want {
-			t.Errorf("%s\n got: %s\nwant: %s", files, got, want)
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	selected := map[string][]string{}
+	cases := map[string]string{
+		"fsm/DESIGN.md":                     "",
+		"docs/guides/sops.md":               "e2e slow",
+		"cmd/internal/commands/keys/key.go": "e2e upgrade slow vet lint",
+		"vault/guard/check.go":              "e2e chaos upgrade planted slow race vet lint",
+		"vault/guard/guard_test.go":         "slow race vet lint",
+		"cluster/lease/holder.go":           "e2e chaos upgrade planted slow race vet lint replay",
+		"transport/pipeline/exit.go":        "e2e chaos upgrade planted slow race vet lint",
+		"fsm/walletdecision.go":             "e2e chaos upgrade wallets slow race vet lint replay",
+		"vault/wallet/bitcoin/psbt.go":      "e2e chaos upgrade wallets slow race vet lint",
+		"fsm/testdata/replay/new.cbor.gz":   "slow replay",
+		"transport/console/pages/keys.html": "e2e chaos upgrade slow race",
+		"transport/vaultpb/vault.proto":     "e2e chaos upgrade slow race generate api",
+		".github/workflows/test.yml":        "workflows",
+	}
+	// One call for each part is much faster than one of `test.sh plan` for each file.
+	script := `for file in table parts inputs; do . scripts/test/$file.sh; done
+		for name in $(having tier changed); do printf '%s\n' FILES | inputs_among $name | sed "s/$/ $name/"; done`
+	script = strings.Replace(script, "FILES", strings.Join(slices.Collect(maps.Keys(cases)), " "), 1)
+	for line := range strings.Lines(checkout(t).bash(t, script)) {
+		file, part, _ := strings.Cut(strings.TrimSpace(line), " ")
+		selected[file] = append(selected[file], part)
+	}
+	for file, want := range cases {
+		if got := strings.Join(selected[file], " "); got != want {
+			t.Errorf("%s\n got: %s\nwant: %s", file, got, want)
 		}
 	}
 }
 
-func TestAHeavyProductIsNeverSelected(t *testing.T) {
-	t.Parallel()
-	s := newSandbox(t)
-	s.add(t, "scripts/test/products.sh", "product heavy Heavy package=interop/new only=all\nproduct light Light package=interop/new\n")
-	for _, file := range []string{"interop/new/new_test.go", "scripts/test.sh"} {
-		if got := strings.Fields(s.plan(t, "-- "+file)); slices.Contains(got, "heavy") || !slices.Contains(got, "light") {
-			t.Errorf("%s selects %s", file, got)
-		}
-	}
-}
-
-// A test that skips itself under -short and is not found would never run.
-func TestSlowTestsAreFound(t *testing.T) {
-	t.Parallel()
-	function := func(name, reason string) string {
-		return fmt.Sprintf("func %s(t *testing.T) {\n\tt.Parallel()\n\tif testing.%s {\n\t\t%s\n\t}\n}\n", name, "Short()", reason)
-	}
-	const list = `. scripts/test/parts.sh; module=m; slow_tests 2>&1 || echo failed`
-	s := newSandbox(t)
-	s.add(t, "fsm/a_test.go", function("TestSlow", `t.Skip("slow")`)+function("TestShorter", "rounds = 1")+
-		"func TestOther(t *testing.T) {\n\tt.Skip()\n}\n"+function("TestRaced", `t.Skip("the part race runs it")`))
-	s.add(t, "cmd/e2e/a_test.go", function("TestEndToEnd", "t.SkipNow()"))
-	s.add(t, "cmd/a/a_test.go", "func TestScripts(t *testing.T) {\n}\n")
-	s.add(t, "cmd/a/testdata/long.txtar", "# a comment\n[short] skip slow\n")
-	s.add(t, "cmd/a/testdata/quick.txtar", "exec true\n")
-	if got, want := s.bash(t, list), "m/cmd/a TestScripts/long\nm/fsm TestSlow\n"; got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-	s.add(t, "hsm/a_test.go", function("helper", "t.SkipNow()"))
-	s.add(t, "vault/testdata/orphan.txtar", "[short] skip\n")
-	got := s.bash(t, list)
-	for _, want := range []string{"hsm/a_test.go:4: ", "vault/testdata/orphan.txtar: ", "failed"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("%q is missing in:\n%s", want, got)
-		}
-	}
-}
-
-func TestTheChangeIsTheLastDayOfWork(t *testing.T) {
-	t.Parallel()
-	const day = 24 * time.Hour
-	s := newSandbox(t)
-	selects := func(when, want string) {
-		t.Helper()
-		if got := s.plan(t, ""); got != want {
-			t.Errorf("%s\n got: %s\nwant: %s", when, got, want)
-		}
-	}
-	everything := s.plan(t, "-- .ci/run")
-	selects("without a repository", everything)
-	s.commit(t, 30*day, "README.md")
-	selects("without an earlier commit", everything)
-	s.commit(t, 20*day, "scripts/chaos.sh")
-	s.commit(t, 10*day+time.Hour, "scripts/package/helm/Chart.yaml")
-	s.commit(t, 25*day, "README.md") // made with a wrong clock
-	s.commit(t, 10*day, "SECURITY.md")
-	selects("ten days after the last commit", "release helm")
-	s.add(t, "docker-compose.yml", "not committed\n")
-	selects("with a new file", "release compose helm")
-	s.bash(t, "git update-ref refs/remotes/origin/HEAD HEAD~4")
-	selects("on a branch that began earlier", "release chaos compose helm")
-}
-
-// productRows returns the table of test/products.sh: for each product, the words of each field.
-func productRows(t *testing.T) map[string]map[string][]string {
+// partRows returns the table of the test suite: for each part, the words of each field.
+func partRows(t *testing.T) map[string]map[string][]string {
 	t.Helper()
 	rows := map[string]map[string][]string{}
-	const script = `declare -A what; . scripts/test/products.sh; for key in "${!row[@]}"; do echo "${key/./ } ${row[$key]}"; done`
-	for line := range strings.Lines(newSandbox(t).bash(t, script)) {
+	const script = `for file in table parts products; do . scripts/test/$file.sh; done
+		for name in "${every[@]}"; do echo "$name name"; done
+		for key in "${!row[@]}"; do echo "${key/./ } ${row[$key]}"; done`
+	for line := range strings.Lines(checkout(t).bash(t, script)) {
 		words := strings.Fields(line)
 		if rows[words[0]] == nil {
 			rows[words[0]] = map[string][]string{}
@@ -187,7 +99,7 @@ var (
 // A test without a row would never run, and a page that its row lacks could change without being tested.
 func TestEveryInteropTestHasOnePart(t *testing.T) {
 	t.Parallel()
-	rows, files := productRows(t), goFiles(t, "interop")
+	rows, files := partRows(t), goFiles(t, "interop")
 	if len(files) == 0 {
 		t.Fatal("interop has no Go files")
 	}
@@ -220,42 +132,63 @@ func TestEveryInteropTestHasOnePart(t *testing.T) {
 }
 
 // A path or a test that was renamed would silently stop selecting or running anything.
-func TestProductRowsNameWhatExists(t *testing.T) {
+func TestRowsNameWhatExists(t *testing.T) {
 	t.Parallel()
-	patterns := map[string]string{"package": "%s/*_test.go", "covers": "%s*", "pages": "docs/*/%s.md", "tools": "interop/tools/%s/go.mod"}
-	for product, row := range productRows(t) {
-		if len(row["package"]) != 1 {
-			t.Fatalf("%s needs one package", product)
-		}
+	files, sources := checkoutFiles(t), goFiles(t, ".")
+	patterns := map[string]string{
+		"package": `%s/[^/]*_test\.go`, "programs": "%s/", "suites": "%s/", "covers": "%s", "files": "%s", "fuzz": "%s/",
+		"pages": `docs/\w+/%s\.md`, "tools": "interop/tools/%s/",
+	}
+	for part, row := range partRows(t) {
 		for field, pattern := range patterns {
 			for _, word := range row[field] {
-				if found, err := filepath.Glob("../" + fmt.Sprintf(pattern, word)); len(found) == 0 {
-					t.Errorf("%s: %s names %s, which does not exist (%v)", product, field, word, err)
+				word = strings.TrimSuffix(strings.TrimPrefix(word, "./"), "/...")
+				if !slices.ContainsFunc(files, regexp.MustCompile("^"+fmt.Sprintf(pattern, word)).MatchString) {
+					t.Errorf("%s: %s names %s, which does not exist", part, field, word)
 				}
 			}
 		}
 		missing := slices.Concat(row["tests"], row["containers"])
-		for file, source := range goFiles(t, row["package"][0]) {
-			missing = slices.DeleteFunc(missing, func(test string) bool {
-				return path.Dir(file) == row["package"][0] && strings.Contains(source, "\nfunc "+test+"(")
-			})
+		for file, source := range sources {
+			if slices.Contains(row["package"], path.Dir(file)) {
+				missing = slices.DeleteFunc(missing, func(test string) bool { return strings.Contains(source, "\nfunc "+test+"(") })
+			}
 		}
 		if len(missing) > 0 {
-			t.Errorf("%s names tests that its package does not have: %s", product, missing)
+			t.Errorf("%s names tests that its package does not have: %s", part, missing)
 		}
 	}
 }
 
-// The part "dear" refuses to run if a skip in this checkout belongs to no test. The quick run reports that much sooner.
-func TestEverySkipInTheCheckoutIsFound(t *testing.T) {
+func TestEveryFuzzTargetHasOnePart(t *testing.T) {
 	t.Parallel()
-	for _, dir := range []string{"cluster", "cmd", "fsm", "hsm", "transport", "vault"} {
-		// Go's test cache notices changes only in directories that the test process reads.
-		if err := filepath.WalkDir(filepath.Join("..", dir), func(_ string, _ os.DirEntry, err error) error { return err }); err != nil {
-			t.Fatal(err)
+	var fuzzed []string
+	for _, row := range partRows(t) {
+		fuzzed = append(fuzzed, row["fuzz"]...)
+	}
+	for file, source := range goFiles(t, ".") {
+		if !strings.HasSuffix(file, "_test.go") || !strings.Contains(source, "\nfunc Fuzz") {
+			continue
+		}
+		if above := slices.DeleteFunc(slices.Clone(fuzzed), func(dir string) bool { return !within(file, dir) }); len(above) != 1 {
+			t.Errorf("%s has a fuzz target, which one part must fuzz; the parts name %q", file, above)
 		}
 	}
-	if got := sandbox("..").bash(t, `. scripts/test/parts.sh; slow_tests`); !strings.Contains(got, "/fsm Test") {
-		t.Errorf("the slow tests of fsm are missing in:\n%s", got)
+}
+
+func TestCIRunsEveryPartInItsTurn(t *testing.T) {
+	t.Parallel()
+	used := map[string]bool{}
+	for part, row := range partRows(t) {
+		if len(row["slice"]) == 1 {
+			used[row["slice"][0]] = true
+		} else if tier := strings.Join(row["tier"], " "); tier != "quick" && tier != "changed" {
+			t.Errorf("%s has neither a tier nor a slice", part)
+		}
+	}
+	for n := range len(used) {
+		if !used[strconv.Itoa(n+1)] {
+			t.Errorf("slice %d of the rotation is empty", n+1)
+		}
 	}
 }

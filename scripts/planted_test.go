@@ -1,38 +1,17 @@
 package scripts_test
 
 import (
-	"bytes"
 	"io/fs"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// TestPlantedFaultsAreWhereTheyWere: the campaign proves itself by builds with a rule taken out (chaos.sh --planted). A rule that has moved must be noticed here, and not months later.
+// A rule that has moved must be noticed in the quick run, and not when the planted faults next have their turn.
 func TestPlantedFaultsAreWhereTheyWere(t *testing.T) {
-	script, err := os.ReadFile("chaos.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
-	planted := regexp.MustCompile(`(?m)^  (?:plant (\S+)| ) (\S+\.go) '([^']+)'(?: \\)?$`).FindAllSubmatch(script, -1)
-	if len(planted) < 4 { // one of the three faults changes two files
-		t.Fatalf("only %d planted faults were found in chaos.sh", len(planted))
-	}
-	for _, p := range planted {
-		file := filepath.Join("..", string(p[2]))
-		was, err := os.ReadFile(file)
-		if err != nil {
-			t.Errorf("%s: %v", p[1], err)
-			continue
-		}
-		if is, err := exec.Command("sed", "-E", string(p[3]), file).Output(); err != nil || bytes.Equal(is, was) {
-			t.Errorf("%s: the rule is not in %s any more: %v", p[1], p[2], err)
-		}
-	}
+	goFiles(t, ".") // Go's test cache notices changes only in files that the test process reads
+	checkout(t).bash(t, "scripts/planted.sh check")
 }
 
 // TestRequestIDsComeFromOnePlace: uuid.NewV7 never goes back, so after a clock that was ahead the cluster would refuse its ids for as long.

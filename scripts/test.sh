@@ -1,58 +1,80 @@
 #!/usr/bin/env bash
-# The tests. Without arguments it does the quick run, which takes five minutes of two cores and needs no git history.
+# The tests. Without arguments this is the quick run, which needs no git history.
 #
-#   ./scripts/test.sh                   the quick run
-#   ./scripts/test.sh changed [REV]     the quick run, and the slow parts that the change since REV touches (default: the last day of work)
-#   ./scripts/test.sh slow [REV]        only those slow parts; CI runs this after the quick run
-#   ./scripts/test.sh plan [REV]        names those slow parts, and runs nothing
-#   ./scripts/test.sh plan -- FILE…     the same for a change of these files
-#   ./scripts/test.sh all               everything, also the products that are too heavy for CI
-#   ./scripts/test.sh race e2e          only these parts; `interop` stands for the products in interop/
-#   ./scripts/test.sh parts             describes every part
+#   ./scripts/test.sh [--seed N] [WORD…]    runs the parts that the words choose:
+#       quick          the short tests
+#       changed        the slow parts whose inputs have changed since they last passed on this machine
+#       slice          the slice of the rotation that the commit's hash chooses; slice=N is that one
+#       all            every part
+#       fuzz, interop  every fuzz target; every product in interop/
+#       NAME           that part
+#   ./scripts/test.sh plan WORD…            names those parts, and runs nothing
+#   ./scripts/test.sh plan -- FILE…         names the slow parts that have one of these files as an input
+#   ./scripts/test.sh parts                 describes every part
 #
-# With CONCLAVE_LONG=1 the parts have their long forms, which take hours. The script needs Go. It calls scripts/packages.sh, which
-# installs the Debian packages that the tests need, and says so. Where a Docker engine answers, the cluster is tested in containers too.
+# The seed (default 1) decides the operations of the fault campaigns and the property tests. With CONCLAVE_LONG=1 the parts have their
+# long forms, which take hours. The script needs Go. It installs the Debian packages that the tests need, and says so.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+. scripts/test/table.sh
 . scripts/test/parts.sh
 . scripts/test/products.sh
-. scripts/test/changes.sh
+. scripts/test/inputs.sh
 . scripts/test/run.sh
 
-every=("${quick[@]}" "${slow[@]}" "${products[@]}")
-parts=()       # what runs
-raced=''       # the packages of the part "race", one a line; all, if it is empty
-linted=()      # the modules of the part "lint"; all, if it is empty
-after_quick='' # set if the slow parts follow a quick run, which they need not repeat
+usage() { echo "$*" >&2; exit 2; }
 
-choose_named() {
-  local part name
-  for part; do
-    if [ "$part" = interop ]; then
-      parts+=(modules)
-      for name in "${products[@]}"; do
-        [[ ${row[$name.package]} != interop/* || -n ${row[$name.only]:-} ]] || parts+=("$name")
-      done
-    elif [[ -n $part && -n ${what[$part]:-} ]]; then
-      parts+=("$part")
-    else
-      { echo "there is no part $part; there are:"; list "${every[@]}"; } >&2
-      exit 2
-    fi
+seed=${CONCLAVE_SEED:-1} mode=run asked=()
+while [ $# -gt 0 ]; do
+  case $1 in
+    --seed) seed=${2:-}; shift || true ;;
+    --seed=*) seed=${1#*=} ;;
+    -h | --help) sed -n '2,16s/^# \{0,1\}//p' scripts/test.sh; exit ;;
+    parts) mode=plan asked+=(all) ;;
+    plan) mode=plan ;;
+    --) [ $mode = plan ] || usage "only plan takes files"; mode=files; break ;;
+    *) asked+=("$1") ;;
+  esac
+  shift || true
+done
+[[ $seed =~ ^[1-9][0-9]{0,17}$ ]] || usage "the seed must be a positive number of at most 18 digits, not '$seed'"
+export CONCLAVE_SEED=$seed RAPID_SEED=$seed RAPID_NOFAILFILE=true
+
+if [ $mode = files ]; then
+  for name in "${every[@]}"; do
+    inputs=$(printf '%s\n' "${@:2}" | sed 's|^\./||' | inputs_among "$name")
+    [ -z "$inputs" ] || list "$name"
   done
-}
+  exit
+fi
 
-case ${1:-} in
-  '') parts=("${quick[@]}") ;;
-  changed) parts=("${quick[@]}") after_quick=1; choose_since "${2:-}" ;;
-  slow) after_quick=1; choose_since "${2:-}" ;;
-  plan)
-    if [ "${2:-}" = -- ]; then choose_for "$(printf '%s\n' "${@:3}")"; else choose_since "${2:-}"; fi
-    for part in "${every[@]}"; do ! chosen "$part" || list "$part"; done
-    exit
-    ;;
-  all) parts=(format "${slow[@]}" "${products[@]}") ;; # these have the full forms of the quick parts
-  parts) list "${every[@]}"; exit ;;
-  *) choose_named "$@" ;;
-esac
-run_chosen
+parts=() unchanged=()
+for word in "${asked[@]:-quick}"; do
+  [ "$word" != slice ] || word=slice=$(slice_of_commit)
+  case $word in
+    quick) parts+=($(having tier quick)) ;;
+    changed)
+      for name in $(having tier changed); do
+        if has_passed "$name"; then unchanged+=("$name"); else parts+=("$name"); fi
+      done
+      ;;
+    slice=*)
+      [[ ${word#*=} =~ ^[0-9]+$ && -n $(having slice "${word#*=}") ]] || usage "the rotation has the slices 1 to $(slices), not '${word#*=}'"
+      echo "slice ${word#*=} of $(slices)" >&2
+      parts+=($(having slice "${word#*=}"))
+      ;;
+    all) parts+=("${every[@]}") ;;
+    fuzz) parts+=($(having fuzz '?*')) ;;
+    interop) parts+=(modules $(having package 'interop/*')) ;;
+    *)
+      [[ -n $word && -n ${what[$word]:-} ]] || usage "there is no part $word; ./scripts/test.sh parts lists them"
+      parts+=("$word")
+      ;;
+  esac
+done
+
+if [ $mode = plan ]; then
+  for name in "${every[@]}"; do ! chosen "$name" || list "$name"; done
+else
+  run_chosen
+fi

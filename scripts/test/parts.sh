@@ -1,53 +1,12 @@
-# The parts of the test suite: what each is, and how it runs. The parts of foreign products are rows in products.sh.
-
-# The slow parts run in the order of this list.
-quick=(format generated test)
-slow=(generate vet static lint api replay full release e2e chaos upgrade migrate compose dear portable race soaks modules)
-declare -A what=(
-  [format]="gofmt has nothing to change"
-  [generated]="the generated code is that of the .proto files, by its checksums"
-  [test]="the tests of every package, with short forms of the campaigns; a user's first hour with a real cluster"
-  [generate]="the generators yield what is committed; the .proto files are well-formed"
-  [vet]="go vet has no complaint"
-  [static]="staticcheck, and the modules are what go.sum says"
-  [lint]="golangci-lint accepts the code that is new since its baseline"
-  [api]="the gRPC API and the public Go packages are compatible with the last release"
-  [replay]="the last release and this build give the same digests for random commands"
-  [full]="campaigns in virtual time and damaged files at full length; what a large catalog costs"
-  [release]="a release is the same bytes wherever it is made, and users can verify it"
-  [e2e]="real clusters: attacks, faults, lost disks, devices, every page of the manual"
-  [chaos]="kills, cuts and pauses, and every signature judged"
-  [upgrade]="a cluster of the last release is upgraded node by node, under load"
-  [migrate]="a cluster that release f15aee9 wrote is migrated"
-  [compose]="the cluster in containers"
-  [dear]="the slow tests, which skip themselves under -short"
-  [portable]="the program without cgo, and the erasing of temporaries"
-  [race]="the packages with the race detector; the tests of fsm reach 95 % of it"
-  [soaks]="tokens with thousands of open keys leak nothing"
-  [modules]="the go.mod files of interop, its wallets and conclave-acme are tidy; the tests of conclave-acme"
-)
-
-# These parts only compute, and have no deadlines in real time. They can run at the lowest priority beside parts that mostly wait.
-background=(vet static lint api replay full release)
+# The parts of the test suite other than foreign products: rows of the table that table.sh describes, and what each runs.
 
 module=github.com/conclave-vault/conclave
-node=$module/cmd/internal/node
-fsm=$module/fsm
+node=./cmd/internal/node
 
-# The race detector gets these together: the package that wires a node, and the packages in cmd that run in its process or on its files.
-node_packages=$(printf "$module/cmd/internal/%s\n" node nodesocket recovery commands/server)
-
-# The compiler, go vet and most tests allocate much and keep little: a lazier collector spares them a tenth.
+# All parts use Go's default compiler flags, so that they share one build cache with each other and with a plain `go build`.
+# Only the race detector, the fuzzer's counters, a release and the program without cgo need other ones.
+# The compiler, go vet and most tests allocate much and keep little, so a lazier collector saves a tenth of their time.
 export GOGC=${GOGC:-400}
-
-# Nobody debugs these binaries: without what a debugger needs, compiling takes a fifth less, and so does linking.
-# Packages are compiled side by side, so a compiler with one thread spares another sixth.
-GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1' -ldflags=-s"
-export GOFLAGS
-
-# The part "test" compiles for longer than it computes, and without inlining our own packages take a third less.
-# The analysers use the same flags, so they find every package and its tests compiled. All other parts inline, as a release does.
-hurried="$GOFLAGS '-gcflags=$module/...=-dwarf=false -c=1 -l'"
 
 # Each test binary has a time limit of its own, so that a hang names its goroutines.
 # The longer one is for tests that build foreign programs, or run in the background or with the race detector.
@@ -58,105 +17,173 @@ gotest() { go test -vet=off -timeout "$limit" "$@"; }
 # exactly NAME… prints a pattern for -run and -skip. Without names it matches no test.
 exactly() { local IFS='|'; echo "^($*)\$"; }
 
-# packages prints all but the end-to-end tests, which have parts of their own. The slowest comes first: the others fill the second core.
-packages() { echo "$node"; go list ./... | grep -v -e "^$node$" -e /cmd/e2e; }
-
-# raced_packages prints those for the race detector.
-raced_packages() { if [ -z "$raced" ]; then packages; else packages | grep -xF "$raced"; fi; }
-
-# slow_tests prints "PACKAGE TEST" for each test that skips itself under -short. The part "dear" runs these. A test does so with
-#
-#   if testing.Short() { t.Skip("slow") }    in the test function itself, or
-#   [short] skip slow                        in a file testdata/NAME.txtar, which is then TestScripts/NAME.
-#
-# Add that to a test that takes more than about a second of a core, unless it checks one of Conclave's central promises.
-# A test whose message says "the part race runs it" is left to that part. The end-to-end tests have parts of their own.
-slow_tests() {
-  find cluster cmd fsm hsm scripts transport vault \( -path cmd/e2e -o -path cmd/conclave-acme \) -prune -o \
-    \( -name '*_test.go' -o -name '*.txtar' \) -print | sort | xargs awk -v module="$module" -f scripts/test/slow.awk
+# packages prints all but the end-to-end tests, which have parts of their own. The slowest come first, and the others fill the second core.
+packages() {
+  local slowest=("$node" ./cmd/internal/commands ./cluster ./transport ./fsm)
+  { printf '%s\n' "${slowest[@]}"; go list ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /harness$/)'
 }
 
-# matching reads what slow_tests prints, and prints a pattern for -run and -skip.
-matching() { cut -d ' ' -f 2 | sed 's|/|$/^|; s|.*|^&$|' | sort -u | paste -sd '|'; }
+any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'
 
-# The quick run has these end-to-end tests whole, and the short form of TestCommon.
-first_hour=(TestSealedUntilCustodiansCome)
+# The quick run.
 
+part format "gofmt has nothing to change" tier=quick
 part_format() {
   local bad
   bad=$(find . -path './.*' -prune -o -name '*.go' ! -name '*.pb.go' -print0 | xargs -0 gofmt -l)
   [ -z "$bad" ] || { echo "gofmt would change:"; echo "$bad"; return 1; }
 }
 
-part_generated() {
-  sha256sum --check --quiet scripts/generated.sum || { echo "run scripts/generate.sh, and commit what it makes"; return 1; }
-}
+part generated "the generated code is that of the .proto files, by its checksums" tier=quick
+part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "run make generate, and commit what it writes"; return 1; }; }
 
-# More runs at a time than there are cores, because many tests wait. A soak that is cut short says nothing: it has a part of its own.
-# The first hour is not taken from go's cache, which does not see the program that is tested.
-part_test() {
+# More packages run at a time than there are cores, because many tests wait. A soak that is cut short says nothing.
+# The end-to-end tests are not taken from Go's cache, which does not see the program that they run.
+part short "the short tests of every package; a user's first hour with a real cluster" tier=quick
+part_short() {
   local code=0
-  GOFLAGS=$hurried
   go build ./cmd/internal/... # once, for both
-  gotest -count=1 -short -parallel 4 -run "$(exactly TestCommon "${first_hour[@]}")" ./cmd/e2e &
-  packages | xargs go test -p $(($(nproc) + 1)) -vet=off -timeout "$limit" -short -skip '^TestSoak$' || code=1
+  gotest -count=1 -short -parallel 4 -run "$(exactly TestCommon TestSealedUntilCustodiansCome)" ./cmd/e2e &
+  gotest -p $(($(nproc) + 1)) -short -skip '^TestSoak$' $(packages) || code=1
   wait $! || code=1
   return $code
 }
 
-# Generated code is committed; what the pinned generators make must be what is there.
+# Real processes.
+
+part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" tier=changed \
+  programs=./cmd/conclave suites=./cmd/e2e files='docs/ README\.md$ hsm/pkcs11/testdata/ scripts/tools/oapi-codegen/'
+part_e2e() {
+  local name elsewhere=(TestSealedUntilCustodiansCome)
+  for name in $(having package cmd/e2e); do elsewhere+=(${row[$name.tests]}); done
+  gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" ./cmd/e2e # four at a time, because they often wait
+}
+
+part chaos "kills, cuts and pauses, and every signature judged" tier=changed programs=$node suites=./cmd/e2e/chaos
+part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
+
+releases='cmd/e2e/releases/ scripts/test/released\.sh'
+part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back" tier=changed \
+  programs=./cmd/conclave suites='./cmd/e2e/upgrade ./cmd/e2e/releases' files="$releases" pages=upgrade
+part_upgrade() { gotest -count=1 ./cmd/e2e/upgrade ./cmd/e2e/releases; }
+
+part planted "the fault campaign catches four programs that lack a rule" tier=changed slice=5 \
+  covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' files='scripts/planted\.sh'
+part_planted() { ./scripts/planted.sh campaign; }
+
+part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" tier=changed slice=12 \
+  package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
+  covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/'
+ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
+
+# The tests of packages, in their other forms.
+
+# with_long_forms prints the packages whose tests do more without -short. Property tests do, because rapid makes five times the checks.
+with_long_forms() {
+  grep -rlE 'testing\.Short\(\)|^\[short\]|"pgregory\.net/rapid"' --include='*_test.go' --include='*.txtar' cluster cmd fsm hsm scripts transport vault |
+    sed -E 's|(/testdata/.*)?(/[^/]*)?$||; s|^|./|' | grep -xFf - <(packages)
+}
+
+# A test that takes more than about a second of a core skips itself under -short, unless it checks one of Conclave's central promises.
+part slow "the tests without -short; those of fsm cover at least 95 % of it" tier=changed \
+  suites='./cluster/... ./cmd/conclave ./cmd/internal/... ./fsm/... ./hsm/... ./scripts/... ./transport/... ./vault/...' files='docs/ scripts/'
+part_slow() {
+  local code=0
+  gotest -p $(($(nproc) + 1)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -vxF ./fsm) || code=1
+  gotest -cover ./fsm | awk '
+    { print }
+    { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }
+    END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }' || code=1
+  return $code
+}
+
+# The race detector compiles everything again in any case, so it can do without what a debugger needs.
+raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
+
+# TestMovedNode runs only without the detector: raft v1.7.3 reads a peer's id without its lock (updateLastAppended) while it stores the
+# peer's new address, and the same id with it.
+unraced=(TestSoak TestMovedNode TestDisksThatLie)
+
+concurrent="$node ./cluster ./cluster/lease ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/usage ./vault/journal"
+concurrent+=" ./vault/seal ./vault/members ./vault/feed ./vault/archive ./vault/control ./hsm/internal/drain"
+part race "the short tests of the packages in which goroutines meet, with the race detector" tier=changed suites="$concurrent"
+part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
+ahead_race() { raced -exec true $concurrent; }
+
+# Checks of the source.
+
+part vet "go vet has no complaint" tier=changed lane=back files="$any_go"
+part_vet() { go vet ./...; }
+
+part lint "golangci-lint accepts the code that is new since its baseline" tier=changed lane=back \
+  files='.*\.go$ \.golangci scripts/lint\.sh scripts/tools/golangci-lint/'
+part_lint() { ./scripts/lint.sh; }
+
+part workflows "actionlint accepts the workflows for GitHub" tier=changed lane=back files='\.github/ scripts/tools/actionlint/'
+part_workflows() { go tool -modfile=scripts/tools/actionlint/go.mod actionlint .github/workflows/*.yml; }
+
+buf='buf scripts/test/googleapis scripts/tools/buf/'
+part generate "the generators yield the committed code; the .proto files are well-formed" tier=changed lane=back \
+  programs='./scripts/openapi ./scripts/sdk' files="$buf"' .*\.(proto|pb\.go)$ .*/openapi\.json$ scripts/tools/(protoc-|grpc-gateway)'
 part_generate() {
-  ./scripts/generate.sh
-  git diff --exit-code -- '*.pb.go' '*/openapi.json' scripts/generated.sum ||
-    { echo "generated code is not what the .proto files yield; commit the result of scripts/generate.sh"; return 1; }
+  local file
+  . scripts/test/googleapis.sh
+  copy_googleapis .
   go tool -modfile=scripts/tools/buf/go.mod buf lint --path transport
+  go tool -modfile=scripts/tools/buf/go.mod buf generate --path transport --output "$work/generated"
+  for file in $(find "$work/generated" -type f -printf '%P\n'); do
+    diff -u "$file" "$work/generated/$file" || { echo "run make generate, and commit what it writes"; return 1; }
+  done
 }
 
-part_vet() { GOFLAGS=$hurried go vet ./...; }
+part api "the gRPC API and the public Go packages are compatible with the last release" tier=changed lane=back \
+  programs='./transport/client ./transport/vaultpb ./transport/kind ./fsm/warrant' files="$releases $buf"' .*\.proto$ scripts/api\.sh scripts/tools/apidiff/'
+part_api() { ./scripts/api.sh; }
 
-part_static() {
-  GOFLAGS=$hurried go tool -modfile=scripts/tools/staticcheck/go.mod staticcheck ./...
-  go mod verify
-  go mod tidy -diff
-}
-
-part_lint() { GOFLAGS=$hurried ./scripts/lint.sh "${linted[@]}"; }
-
-part_api() { GOFLAGS=$hurried ./scripts/api.sh; }
-
+part replay "the last release and this build give the same digests for random commands" tier=changed lane=back \
+  suites=./fsm files="$releases"' scripts/replay\.sh'
 part_replay() { ./scripts/replay.sh; }
 
+part modules "every go.mod is tidy; the tests of conclave-acme" slice=1 files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
+part_modules() {
+  local dir
+  go mod verify
+  for dir in . interop interop/wallets cmd/conclave-acme; do go mod tidy -C $dir -diff; done
+  cd cmd/conclave-acme
+  go vet .
+  gotest .
+}
+
+# The rotation.
+
+part static "staticcheck has no complaint" slice=1 lane=back files='scripts/tools/staticcheck/'
+part_static() { go tool -modfile=scripts/tools/staticcheck/go.mod staticcheck ./...; }
+
+campaigns=(TestNothingIsReleasedAgainstAnAcknowledgedRestriction TestDisksThatLie)
+part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" slice=2 lane=back
 part_full() {
   limit=$long_limit
-  gotest -run '^(TestNothingIsReleasedAgainstAnAcknowledgedRestriction|TestDisksThatLie)$' ./cmd/internal/node
+  gotest -run "$(exactly "${campaigns[@]}")" $node
   gotest ./fsm -run '^$' -bench Scale -benchtime 1x
 }
 
+part older "upgrade, api and replay, against the releases before the last one" slice=3 files="$releases"
+part_older() {
+  export CONCLAVE_RELEASES=older
+  part_api
+  part_replay
+  gotest -count=1 ./cmd/e2e/upgrade
+}
+
+part guards "the compatibility checks catch five planted breaks" slice=5 lane=back files='scripts/planted\.sh'
+part_guards() { ./scripts/planted.sh compatibility; }
+
+part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/e2e/migrate pages=migrate \
+  covers='cmd/internal/(legacy|migrate)/ fsm/migration cmd/internal/recovery/migration'
+
+part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
+  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY'
 part_release() { ./scripts/package/test.sh; }
-
-# These packages in cmd/e2e have parts of their own.
-beside_e2e='cmd/e2e/(chaos|compose|migrate|upgrade)(/|$)'
-
-# Everything in cmd/e2e that no other part has. Four tests at a time, because they wait more than they compute.
-part_e2e() {
-  local name others elsewhere=()
-  for name in "${products[@]}"; do
-    [ "${row[$name.package]}" != cmd/e2e ] || elsewhere+=(${row[$name.tests]})
-  done
-  [ -z "$after_quick" ] || elsewhere+=("${first_hour[@]}")
-  others=$(go list ./cmd/e2e/... | grep -vE "$beside_e2e")
-  gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" $others
-}
-
-# The long form also shows that the campaign finds what it looks for: four builds with a rule taken out, each of which it must catch.
-part_chaos() {
-  gotest -count=1 ./cmd/e2e/chaos/...
-  [ -z "${CONCLAVE_LONG:-}" ] || ./scripts/chaos.sh --planted
-}
-
-part_upgrade() { gotest -count=1 ./cmd/e2e/upgrade/...; }
-
-part_migrate() { gotest -count=1 ./cmd/e2e/migrate/...; }
 
 # engine succeeds if a Docker engine answers; else it says why not.
 engine() {
@@ -166,8 +193,9 @@ engine() {
   return 1
 }
 
-# The cluster in containers, where there is a Docker engine. Then it has to have run: a test that did not is a failure.
-# An engine that is there and forbidden to us is a failure too.
+# Where there is a Docker engine, a test that did not run is a failure. So is an engine that we may not call.
+part compose "the cluster in containers" slice=7 pages=containers \
+  files='cmd/e2e/compose/ Dockerfile \.dockerignore docker-compose scripts/(image|compose|build)\.sh'
 part_compose() {
   local found log=$work/compose.log
   if ! found=$(engine); then
@@ -182,16 +210,10 @@ part_compose() {
   gotest -count=1 -v ./cmd/e2e/compose/... 2>&1 | tee "$log" && grep -q '^--- PASS: TestContainers ' "$log" ||
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
-
-# What the part "race" runs whole is not run twice; of fsm it leaves these tests out.
-part_dear() {
-  local tests
-  tests=$(slow_tests)
-  cut -d ' ' -f 1 <<<"$tests" | sort -u | { grep -vxF "$(grep -vxF "$fsm" <<<"$raced")" || true; } |
-    xargs -r go test -vet=off -timeout "$limit" -run "$(matching <<<"$tests")"
-}
+ahead_compose() { ./scripts/build.sh /dev/null; }
 
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
+part portable "the program without cgo, and the erasing of temporaries" slice=8 lane=back covers='hsm/'
 part_portable() {
   export CGO_ENABLED=0
   go build -o /dev/null ./cmd/conclave
@@ -200,47 +222,32 @@ part_portable() {
   GOEXPERIMENT=runtimesecret gotest -run 'TestConformance/(use|drain|concurrent_use|decryption|swaps)|TestNothingOfAKeyIsLeft' ./hsm/soft
 }
 
-# This test runs without the detector. raft v1.7.3 reads a peer's id without its lock (updateLastAppended) while it stores the peer's
-# new address, and the same id with it.
-unraced=TestMovedNode
-
-# The campaign has one minute here, since the detector makes it five times slower; the part "full" has the rest, and the damaged files.
-part_race() {
-  local code=0 all others limit=$long_limit
-  all=$(raced_packages)
-  others=$(grep -vxF "$fsm" <<<"$all" || true)
-  { [ -z "$others" ] || gotest -race -skip "^(TestSoak|TestDisksThatLie|$unraced)\$" $others; } &
-  ! grep -q '/cluster$' <<<"$others" || gotest -run "^$unraced\$" ./cluster || code=1
-  ! grep -qxF "$fsm" <<<"$all" || covered || code=1
-  wait $! || code=1
-  return $code
-}
-
-# covered: the tests of what reviewers trust first reach at least 95 % of its statements. Only there, because the detector slows counters.
-covered() {
-  gotest -race -cover -skip "$(slow_tests | grep "^$fsm " | matching)" "$fsm" | awk '
-    { print }
-    { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }
-    END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }'
-}
-
+part soaks "tokens with thousands of open keys leak nothing" slice=2 covers='hsm/(soft|pkcs11)/'
 part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 
-# Each product's part vets its own package in interop: vetting all of them would compile every product.
-part_modules() {
-  go mod tidy -C interop -diff
-  go mod tidy -C interop/wallets -diff
-  cd cmd/conclave-acme
-  go mod tidy -diff
-  go vet .
-  gotest .
-}
+part fuzz-core "each fuzz target of cluster, fsm and hsm" slice=9 fuzz='cluster fsm hsm'
+part fuzz-vault "each fuzz target of vault" slice=10 fuzz=vault
+part fuzz-front "each fuzz target of transport and cmd" slice=11 fuzz='transport cmd'
+part fuzz-wallets "our Ethereum parsers are fuzzed against those of geth" slice=12 fuzz=interop/wallets
 
-# part_product NAME runs a row of products.sh.
-part_product() {
+# The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
+raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
+part race-core "all tests of cluster, fsm and hsm, with the race detector" slice=13
+part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/...; }
+part race-vault "all tests of vault and transport, with the race detector" slice=14
+part_race-vault() { raced_whole ./vault/... ./transport/...; }
+part race-cmd "all tests of the commands, with the race detector" slice=15
+part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
+part race-node-a "the tests of the node whose names begin with A, with the race detector" slice=16
+part_race-node-a() { raced_whole -run '^TestA' $node; }
+part race-node-b "the other tests of the node, with the race detector" slice=17
+part_race-node-b() { raced -skip "^TestA|$(exactly "${unraced[@]}")" $node; }
+
+# run_package PART runs the tests of a row that names its package.
+run_package() {
   local found run=. skip=() install unpack
-  read -ra install <<<"${row[$1.install]:-}" # unlike word splitting, this leaves their patterns alone
-  read -ra unpack <<<"${row[$1.unpack]:-}"
+  mapfile -t install < <(words "$1" install)
+  mapfile -t unpack < <(words "$1" unpack)
   ./scripts/packages.sh install "${install[@]}"
   PATH=$PATH:$(./scripts/packages.sh path)
   ./scripts/packages.sh unpack "${unpack[@]}"
@@ -251,13 +258,6 @@ part_product() {
   fi
   [ -z "${row[$1.tests]:-}" ] || run=$(exactly ${row[$1.tests]})
   cd "${row[$1.package]}"
-  [[ ${row[$1.package]} != interop/* ]] || go vet .
+  [[ ${row[$1.package]} != interop/* ]] || go vet . # vetting all of interop at once would compile every product
   limit=$long_limit gotest -count=1 -parallel 3 -run "$run" -skip "$(exactly "${skip[@]}")" .
-}
-
-# compile_ahead fills the build cache for later parts. Those parts report what does not compile.
-compile_ahead() {
-  ! chosen compose || ./scripts/build.sh /dev/null || true
-  ! chosen race || go test -vet=off -race -exec true $(raced_packages) || true
-  ! chosen portable || CGO_ENABLED=0 go build -o /dev/null ./cmd/conclave || true
 }

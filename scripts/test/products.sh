@@ -1,32 +1,9 @@
-# The foreign products that are tested against a real cluster. Each row is a part of scripts/test.sh:
+# The foreign products that are tested against a real cluster: rows of the table that table.sh describes.
+# Their programs take long to build or install, so CI runs them in its rotation. Their inputs tell you which ones to run for a change:
 #
-#   product NAME DESCRIPTION FIELD=VALUE…
+#   git diff --name-only main | xargs ./scripts/test.sh plan --
 #
-#   package     the directory of its Go tests
-#   tests       the names of its tests, where products share a package; by default, all of the package
-#   covers      the code of its protocol: beginnings of paths. A change of that code selects the part.
-#   pages       the manual pages whose examples it runs
-#   tools       the programs in interop/tools that it builds
-#   install     Debian packages to install, as scripts/packages.sh describes them
-#   unpack      Debian packages of servers, which are only unpacked
-#   containers  those of its tests that need root and a Docker engine
-#   only=all    for a product too heavy for CI: only `./scripts/test.sh all` or its own name runs it
-#
-# A change of its package, pages or tools selects the part too. scripts/parts_test.go checks that each test in interop has one row.
-
-products=()
-declare -A row
-
-product() {
-  local field
-  products+=("$1")
-  what[$1]=$2
-  for field in "${@:3}"; do
-    [[ $field =~ ^(package|tests|covers|pages|tools|install|unpack|containers|only)= ]] ||
-      { echo "product $1 has an unknown field: $field" >&2; exit 2; }
-    row[$1.${field%%=*}]=${field#*=}
-  done
-}
+# Products that compile the same dependencies share a slice. scripts/parts_test.go checks that each test in interop has one row.
 
 # What several rows share.
 issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
@@ -47,84 +24,81 @@ glewlwyd_libraries+=' libcbor0.8:/usr/lib/*/libcbor.so.0.8 liboath0:/usr/lib/*/l
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
-product rig "the cluster and the shell that the tests in interop use" \
+part rig "the cluster and the shell that the tests in interop use" slice=18 \
   package=interop/rig covers="cmd/internal/dev/"
-product prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" \
+part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" slice=18 \
   package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
   covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
-product rsyslog "rsyslog receives every record, although it is killed" \
+part rsyslog "rsyslog receives every record, although it is killed" slice=18 \
   package=cmd/e2e tests="TestSyslog" pages="syslog" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
   covers="vault/feed/ vault/usage/ cmd/internal/node/feeds"
-product rclone "rclone keeps an archive of the logs" \
+part rclone "rclone keeps an archive of the logs" slice=18 \
   package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
   covers="vault/archive/ vault/segment/ vault/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
-product tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" \
+part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" slice=18 \
   package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="sealed-keystore" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
   covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"
-product certbot "certbot gets certificates from conclave-acme" \
+part certbot "certbot gets certificates from conclave-acme" slice=19 \
   package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
-product cert-manager "cert-manager's own code issues certificates through Vault's PKI API" \
+part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" slice=20 \
   package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/oidc/"
-product browser "the driver of Chromium finds the faults that are planted in pages" \
+part browser "the driver of Chromium finds the faults that are planted in pages" slice=21 \
   package=interop/browser install="$chromium"
-product console "the console works in Chromium" \
+part console "the console works in Chromium" slice=21 \
   package=interop/console pages="console" install="$chromium jq" \
   covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
-product glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" \
+part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
   covers="vault/oidc/ cmd/internal/login/ cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
-product nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" \
+part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" slice=19 \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
   install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/ops/renew"
-product jwt "go-oidc verifies the tokens that a cluster issues" \
+part jwt "go-oidc verifies the tokens that a cluster issues" slice=19 \
   package=interop/issuers tests="TestThePageOnJWTs" pages="jwt" covers="$issuer transport/publish/"
-product ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
+part ssh "OpenSSH accepts the certificates and the revocation list of a CA" slice=19 \
   package=interop/issuers tests="TestThePageOnSSHCertificates" pages="ssh-certificates" \
   install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
-product kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
+part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" slice=22 \
   package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
   containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/commands/ops/kms Dockerfile scripts/image.sh"
-product helm "Helm installs the chart, and its pods form a cluster" \
+part helm "Helm installs the chart, and its pods form a cluster" slice=23 \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
   pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
-product pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
+part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" slice=24 \
   package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers" \
   pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"
-product cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
+part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" slice=25 \
   package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-code sign-deb" tools="cosign" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
   covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
-product kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" \
+part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
   package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
   install="jq python3-pykmip:/usr/lib/python3/dist-packages/kmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
-product kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" only=all \
+part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" slice=28 \
   package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
-product sops "SOPS keeps secrets in a git repository" \
+part sops "SOPS keeps secrets in a git repository" slice=26 \
   package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
-product aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" \
+part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" slice=12 \
   package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws-kms aws-xks" covers="$aws" \
   install="jq iproute2:ip awscli:/usr/bin/aws python3-boto3:/usr/lib/python3/dist-packages/boto3"
-product aws-sops "SOPS encrypts through the AWS KMS API" \
+part aws-sops "SOPS encrypts through the AWS KMS API" slice=26 \
   package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
-product aws-cosign "cosign signs through the AWS KMS API" only=all \
+part aws-cosign "cosign signs through the AWS KMS API" slice=25 \
   package=interop/aws tests="TestCosign" pages="aws-kms" tools="cosign" install="iproute2:ip" covers="$aws"
-product clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" \
+part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" slice=24 \
   package=interop/tang pages="tang" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
   covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/ops/tang"
-product vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
+part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" slice=27 \
   package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
   pages="vault-api move-from-vault" install="jq" covers="$transit vault/oidc/"
-product vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" \
+part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" slice=27 \
   package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens" covers="$transit vault/derived hsm/soft/derived"
-product hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit keys" \
+part hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit keys" slice=27 \
   package=interop/vault tests="TestHvac" pages="vault-api" install="jq $hvac" covers="$transit"
-product ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" only=all \
+part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" slice=27 \
   package=interop/vault tests="TestAnsible" pages="vault-api" covers="$transit" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
-product wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" only=all \
-  package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
-  covers="vault/wallet/ transport/ethereum/ hsm/k256/ cmd/internal/commands/wallet/ cmd/internal/recovery/wallets"
-product radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" only=all \
+part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" slice=28 \
   package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"

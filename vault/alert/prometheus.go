@@ -208,7 +208,7 @@ func PrometheusRules() string {
 			all = append(all, r.promRule())
 		}
 	}
-	text := `# Generated from vault/alert by "UPDATE_ALERTS=1 go test ./vault/alert -run Prometheus".
+	text := `# Generated from vault/alert by "make generate".
 # Alert rules for Prometheus; see "conclave help monitoring". Each cluster is one job, whose name begins with "conclave".
 groups:
   - name: conclave

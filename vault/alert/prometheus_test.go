@@ -10,12 +10,12 @@ import (
 func TestThePrometheusRulesAreCurrent(t *testing.T) {
 	const file = "../../scripts/package/monitoring/alerts.yml"
 	want := alert.PrometheusRules()
-	if os.Getenv("UPDATE_ALERTS") != "" {
+	if os.Getenv("CONCLAVE_GENERATE") != "" {
 		if err := os.WriteFile(file, []byte(want), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got, err := os.ReadFile(file); err != nil || string(got) != want {
-		t.Errorf("%s is not current (%v); run: UPDATE_ALERTS=1 go test ./vault/alert -run Prometheus", file, err)
+		t.Errorf("%s is not current (%v); run: make generate", file, err)
 	}
 }

@@ -1,4 +1,4 @@
-# Generated from vault/alert by "UPDATE_ALERTS=1 go test ./vault/alert -run Prometheus".
+# Generated from vault/alert by "make generate".
 # Alert rules for Prometheus; see "conclave help monitoring". Each cluster is one job, whose name begins with "conclave".
 groups:
   - name: conclave

@@ -1,0 +1,127 @@
+#!/usr/bin/env bash
+# Shows that our checks can fail: plants faults in the program, and requires that the check for each one catches it.
+# The checkout is never changed, and the product has no tag or flag that turns a rule off.
+#
+#   ./scripts/planted.sh campaign [FLAG…]   four rules of revocation and audit are removed; the flags go to the fault campaign
+#   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
+#   ./scripts/planted.sh check              only checks that each fault can still be planted
+#   ./scripts/planted.sh build DIR          only builds the campaign's programs, in DIR
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+work=$(mktemp -d -t conclave-planted-XXXXXX)
+trap 'rm -rf "$work"' EXIT
+
+# edit FILE SED… changes the copy of FILE in $work/edited. Each expression must change something.
+edit() {
+  local file=$1 copy=$work/edited/$1 expression
+  [ -e "$copy" ] || install -D -m 0644 "$file" "$copy"
+  for expression in "${@:2}"; do
+    sed -E -i.before "$expression" "$copy"
+    ! cmp -s "$copy" "$copy.before" || { echo "a fault can no longer be planted: nothing in $file matches $expression" >&2; exit 2; }
+    rm "$copy.before"
+  done
+}
+
+# One build holds all of the campaign's faults. The name of the program's file turns one of them on.
+faults=(no-lease-check no-second-check no-batch-check no-durable-record)
+
+remove_rules() {
+  edit cluster/lease/holder.go \
+    's/^func \(l Lease\) Valid\(\) bool \{ return/& planted == "no-lease-check" ||/' \
+    's/^func \(l Lease\) ValidSurely\(\) bool \{$/& if planted == "no-lease-check" { return true }/'
+  # The guard checks again after the HSM, and the pipeline once more as the reply is written. Either hides the loss of the other.
+  edit vault/guard/check.go 's/^func \(g \*Guard\) checkAgain\(.*\{$/& if planted == "no-second-check" { return first, nil }/'
+  edit transport/pipeline/exit.go 's/^func \(c \*call\) Leaves\(.*\{$/& if planted == "no-second-check" { return }/'
+  # Only uses that share a record lose both checks, so only a batch can show it.
+  edit vault/guard/release.go \
+    's/^\t\tg\.leaves\(ctx, req, v\)$/if planted != "no-batch-check" || req.count == 0 { & }/' \
+    's/^\tv, err := g\.checkAgain\(ctx, req, first\)$/if planted == "no-batch-check" \&\& req.count > 0 { return first, nil }; &/'
+  edit vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
+}
+
+break_promises() {
+  edit fsm/certificates.go 's/" not_after="/" until="/'
+  edit vault/alert/rules.go 's/json:"since"/json:"from"/'
+  edit cmd/internal/commands/keys/key.go 's/"due-within"/"due-in"/'
+  edit transport/vaultpb/vault.proto '/^message SignReply /,/^}/{ /uint64 index = 7;/d }'
+  edit transport/kind/errors.go 's/= "retry_after"/= "retry_in"/'
+}
+
+# build DIR compiles the edited files in place of the checkout's, so that all packages below them come from the build cache.
+build() {
+  local file name
+  remove_rules
+  for file in $(cd "$work/edited" && find . -name '*.go'); do
+    cat >"$work/edited/${file%/*}/planted.go" <<GO
+$(grep -m 1 '^package ' "$file")
+import ("os"; "path/filepath")
+var planted = func() string { path, _ := os.Executable(); return filepath.Base(path) }()
+GO
+  done
+  (cd "$work/edited" && find . -name '*.go' -printf '%P\n') |
+    awk -v from="$PWD" -v to="$work/edited" '
+      { printf "%s\"%s/%s\": \"%s/%s\"", NR == 1 ? "{\"Replace\": {" : ", ", from, $0, to, $0 } END { print "}}" }' >"$work/overlay.json"
+  go build -overlay "$work/overlay.json" -o "$1/conclave" ./cmd/conclave
+  for name in "${faults[@]}"; do ln -f "$1/conclave" "$1/$name"; done
+}
+
+missed=0
+
+# fails COMMAND… runs a check that must exit with 1, and keeps its output for `caught`.
+fails() {
+  local start=$SECONDS
+  status=0
+  "$@" >"$work/log" 2>&1 || status=$?
+  took=$((SECONDS - start))
+}
+
+# caught NAME PATTERN: a check that failed for another reason has not caught the fault.
+caught() {
+  if [ "$status" -eq 1 ] && grep -m 1 -E "$2" "$work/log"; then
+    echo "planted: $1: caught in $took s"
+  else
+    cat "$work/log"
+    echo "planted: $1: NOT CAUGHT (exit $status)"
+    missed=1
+  fi
+}
+
+# attack NAME FAULT FLAG…
+attack() {
+  fails "$work/chaos" -binary "$work/$1" -dir "$work/$1.run" -calm 10 -only "$2" -until-violation -length 3m "${@:3}"
+  caught "$1" '^violations: [1-9]'
+}
+
+case ${1:-} in
+  campaign)
+    build "$work"
+    go build -o "$work/chaos" ./cmd/e2e/chaos
+    attack no-lease-check "a node cut" "${@:2}"
+    attack no-second-check "a node paused at work" "${@:2}"
+    attack no-batch-check "a node paused at work" "${@:2}"
+    attack no-durable-record "a node killed" "${@:2}"
+    ;;
+  compatibility)
+    # These checks read the source, so they need a whole copy. Its path is the same in every run, for the build cache.
+    copy=$PWD/.cache/planted
+    break_promises
+    rm -rf "$copy"
+    git clone --quiet --shared --no-checkout . "$copy"
+    git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$copy"
+    cp -R "$work/edited/." "$copy"
+    cd "$copy"
+    fails go test -vet=off -run '^TestReleasedEntriesReplayAsTheyDid$' ./fsm
+    caught "a changed event text" '^--- FAIL: TestReleasedEntriesReplayAsTheyDid'
+    fails go test -vet=off -run '^TestInterfacesOnlyGrow$' ./cmd/conclave
+    caught "a renamed JSON field" '^\s+json Alert since$'
+    caught "a removed flag" '^\s+flag conclave key list --due-within='
+    fails ./scripts/api.sh
+    caught "a removed protobuf field" '^buf breaking: .* BREAK'
+    caught "a changed Go constant" '^apidiff: transport/kind BREAKS'
+    ;;
+  check) remove_rules; break_promises ;;
+  build) mkdir -p "${2:?name a directory}"; build "$2" ;;
+  *) sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+esac
+exit $missed
