@@ -7,10 +7,10 @@ import (
 )
 
 // FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by
-// node at the level that its log says, and is then raised by an entry. Level 1 is released and frozen; level 2 is open. See levelneeds.go
-// for how a command, a field or a rule is put behind a level.
+// node at the level that its log says, and is then raised by an entry. This level is open, and all lower ones are released and frozen.
+// See levelneeds.go for how a command, a field or a rule is put behind a level.
 const (
-	FeatureLevel = 2
+	FeatureLevel = 3
 	oldestLevel  = 1
 )
 

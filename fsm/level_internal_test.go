@@ -114,6 +114,19 @@ func TestACommandOfALaterLevelIsRefused(t *testing.T) {
 	}
 }
 
+// The refusal names the next level, because levels are raised one at a time.
+func TestACommandOfLevel3IsRefusedBelowIt(t *testing.T) {
+	for level, advice := range map[uint32]string{1: "level raise 2", 2: "level raise 3"} {
+		r, changed := runAt(level, laterCommand{}, Level3)
+		if r.Code != CodeUnsupported || !strings.Contains(r.Message, "needs feature level 3") || !strings.HasSuffix(r.Message, advice) || changed {
+			t.Errorf("at level %d: %+v, changed the state: %t", level, r, changed)
+		}
+	}
+	if r, changed := runAt(3, laterCommand{}, Level3); r.Code != CodeOK || !changed {
+		t.Errorf("at level 3: %+v, changed the state: %t", r, changed)
+	}
+}
+
 // Not parallel: it adds an action to the table.
 func TestAGrantCannotNameAnActionOfALaterLevel(t *testing.T) {
 	grant := Grant{Rule: Rule{Who: "bob", Actions: []string{"key.later"}, Scope: Everything}}

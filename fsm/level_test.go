@@ -53,7 +53,9 @@ func TestALevelThatEveryNodeUnderstandsIsRaisedOnce(t *testing.T) {
 // TestALevelTooHighStopsTheNode: the others go on with what this release does not know. Nothing is applied of the entry.
 func TestALevelTooHighStopsTheNode(t *testing.T) {
 	s := cluster(t, true)
-	s.must(fsm.RaiseFeatureLevel{Level: 2, Nodes: s.levels(2)})
+	for level := uint32(2); level <= fsm.FeatureLevel; level++ {
+		s.must(fsm.RaiseFeatureLevel{Level: level, Nodes: s.levels(fsm.FeatureLevel)})
+	}
 	before := s.m.State().Digest()
 	tooHigh := uint32(fsm.FeatureLevel + 1)
 	raise := encode(t, fsm.Entry{Command: fsm.RaiseFeatureLevel{Level: tooHigh, Nodes: s.levels(tooHigh)}, Actor: alice, RequestID: s.requestID()}.Stamped(s.clock))

@@ -7,17 +7,20 @@ import (
 	"sync"
 )
 
-// Everything that is newer than the oldest feature level declares its level where it is defined:
+// Everything that is newer than the oldest feature level declares its level where it is defined. For the open level:
 //
-//	a command or an action   the trait Level2 in its row of the table of actions
-//	a stored field           the tag level:"2" beside its number; what the field contains needs no tags
+//	a command or an action   the trait Level3 in its row of the table of actions
+//	a stored field           the tag level:"3" beside its number; what the field contains needs no tags
 //	a rule                   asks State.FeatureLevel, and keeps the old behaviour below its level
 //
 // A field that is not set is not encoded, so a command or a state without such fields has the bytes that an older release expects.
 
 // Level is the feature level that introduced the action.
 func (d *Deed) Level() uint32 {
-	if d.Has(Level2) {
+	switch {
+	case d.Has(Level3):
+		return 3
+	case d.Has(Level2):
 		return 2
 	}
 	return oldestLevel

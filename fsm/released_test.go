@@ -4,21 +4,20 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// corpora are the transcripts that releases wrote, each with the newest feature level that its release had.
 // See testdata/replay/README.md.
-var corpora = map[string]uint32{"release-1f413370": 1}
-
 func TestReleasedEntriesReplayAsTheyDid(t *testing.T) {
-	for release, level := range corpora {
-		t.Run(release, func(t *testing.T) {
-			all := readTranscript(t, filepath.Join("testdata", release, "entries.cbor.gz"))
+	for _, release := range releases.Upgradable() {
+		t.Run(release.Number, func(t *testing.T) {
+			t.Parallel()
+			all := readTranscript(t, filepath.Join("testdata", release.Corpus(), "entries.cbor.gz"))
 			if compared := replayTranscript(t, all, false); compared != len(all) {
 				t.Errorf("%d of %d transitions are equal", compared, len(all))
 			}
-			checkCorpusIsComplete(t, all, level)
+			checkCorpusIsComplete(t, all, release.Level)
 		})
 	}
 }

@@ -27,7 +27,7 @@ var rightNames = [...]string{
 func (r Right) String() string { return rightNames[r] }
 
 // Trait is what else is true of an action.
-type Trait uint16
+type Trait uint32
 
 const (
 	// Restricts: it can take a right away. Then its acknowledgement waits until every node has applied it, as that of every order about a key does,
@@ -61,8 +61,9 @@ const (
 	Mends
 	// Recorded: it reads logs, certificates or shares, and the usage log of the node that was called says who did.
 	Recorded
-	// Level2: the action is new in feature level 2. See State.Admits.
+	// Level2 and Level3: the action is new in that feature level. See State.Admits.
 	Level2
+	Level3
 )
 
 // usage says what a use of a key is by NIST SP 800-57 Part 1 Rev. 5 §7: the rules for states differ. See Permit.

@@ -1,8 +1,10 @@
 package fsm
 
 import (
-	"crypto/sha256"
+	"errors"
+	"flag"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"reflect"
@@ -13,24 +15,18 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// released has the checksums of the files that describe each released feature level. The files never change. To release a level, add its
-// row, and create its two files from the differences that the tests print.
-var released = map[uint32]struct{ schema, actions string }{
-	1: {
-		schema:  "4978365b7c2ab858386cfc185adc47c9585a64025fc84307daec63e41d1b2b6b",
-		actions: "7cf0613149e2d60940acebe75ff4e91a404d07c833ea8e9a9756557c13bbf5a0",
-	},
-}
+var freeze = flag.Bool("freeze", false, "write the missing files that describe a released feature level; see scripts/freeze.sh")
 
-// frozen returns the lines of such a file.
-func frozen(t *testing.T, file, sum string) []string {
+// frozen returns the lines of a file that describes a released level. Such a file never changes: scripts/corpus.sum has its checksum.
+func frozen(t *testing.T, file string, now []string) []string {
 	t.Helper()
 	data, err := os.ReadFile(file)
+	if *freeze && errors.Is(err, fs.ErrNotExist) {
+		data = []byte(strings.Join(now, ""))
+		err = os.WriteFile(file, data, 0o644)
+	}
 	if err != nil {
 		t.Fatal(err)
-	}
-	if got := fmt.Sprintf("%x", sha256.Sum256(data)); got != sum {
-		t.Errorf("%s describes a released level and must not change: its SHA-256 is %s, not %s", file, got, sum)
 	}
 	return slices.Collect(strings.Lines(string(data)))
 }
@@ -88,7 +84,7 @@ func (s schema) checkLater(of reflect.Type, f reflect.StructField) {
 
 // An older build stops at an entry, and refuses a snapshot, with a field that it does not know.
 func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
-	for level, sums := range released {
+	for level := uint32(oldestLevel); level < FeatureLevel; level++ {
 		s := schema{t, level, map[reflect.Type]string{}}
 		for d := range Deeds() {
 			if d.Writes() && d.Level() <= level {
@@ -104,28 +100,28 @@ func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
 		} {
 			s.add(root)
 		}
-		file := fmt.Sprintf("testdata/level-%d.schema", level)
-		if diff := cmp.Diff(frozen(t, file, sums.schema), slices.Sorted(maps.Values(s.lines))); diff != "" {
+		file, lines := fmt.Sprintf("testdata/level-%d.schema", level), slices.Sorted(maps.Values(s.lines))
+		if diff := cmp.Diff(frozen(t, file, lines), lines); diff != "" {
 			t.Errorf("the stored fields differ from %s (-released +now):\n%s\nA released field keeps its number, name and type. "+
-				"A new field needs the tag level:\"%d\", and a new command the trait Level%[3]d.", file, diff, level+1)
+				"A new field needs the tag level:\"%d\", and a new command the trait Level%[3]d.", file, diff, FeatureLevel)
 		}
 	}
 }
 
 // What a row says decides results and events, and an older build refuses a grant that names an action which it does not know.
 func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
-	for level, sums := range released {
+	for level := uint32(oldestLevel); level < FeatureLevel; level++ {
 		var lines []string
 		for d := range Deeds() {
 			if d.Level() <= level {
 				lines = append(lines, fmt.Sprintf("%s: who=%d traits=%#04x approval=%q use=%d number=%d command=%T\n",
-					d.Action, d.Who, uint16(d.Traits), d.Approval, d.use, d.number, d.command))
+					d.Action, d.Who, uint32(d.Traits), d.Approval, d.use, d.number, d.command))
 			}
 		}
 		slices.Sort(lines)
 		file := fmt.Sprintf("testdata/level-%d.actions", level)
-		if diff := cmp.Diff(frozen(t, file, sums.actions), lines); diff != "" {
-			t.Errorf("the table of actions differs from %s (-released +now):\n%s\nA new row needs the trait Level%d.", file, diff, level+1)
+		if diff := cmp.Diff(frozen(t, file, lines), lines); diff != "" {
+			t.Errorf("the table of actions differs from %s (-released +now):\n%s\nA new row needs the trait Level%d.", file, diff, FeatureLevel)
 		}
 	}
 }

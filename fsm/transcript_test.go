@@ -126,8 +126,8 @@ func (tr transition) replay(before *fsm.State, ofLaterBuild bool) (after *fsm.St
 	if err := m.Restore(bytes.NewReader(tr.Snapshot)); err != nil {
 		return nil, err
 	}
-	if after != nil && ofLaterBuild {
-		return after, nil // 1f413370 does not restore all of its own snapshots to their digests: see UseAccount.UnmarshalCBOR
+	if after != nil && ofLaterBuild && fsm.FeatureLevel == 1 {
+		return after, nil // release 0.2 does not restore all of its own snapshots to their digests: see UseAccount.UnmarshalCBOR
 	}
 	if got := m.State().Digest(); got != tr.To {
 		return nil, fmt.Errorf("the snapshot restores to the digest %x, and %x was recorded", got, tr.To)

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// inCorpus matches the files that a release wrote.
-var inCorpus = regexp.MustCompile(`/testdata/release-[0-9a-f]+/`)
+// inCorpus matches the files that a release wrote, and those that describe a released feature level.
+var inCorpus = regexp.MustCompile(`/testdata/release-[0-9a-f]+/|^fsm/testdata/level-`)
 
 // A corpus that today's code has rewritten proves nothing about a release. So corpus.sum lists every file, and only gains lines.
 func TestCorporaAreOnlyAddedTo(t *testing.T) {

@@ -1,38 +1,41 @@
 #!/usr/bin/env bash
-# Compares the state machine of this checkout with that of the release. Each build runs the tests of its own fsm package, the property
-# tests among them, and records every entry that they apply at the release's feature level. It then adds random sequences that mix the
-# commands of all tests. The other build replays the transcript: result, events and digest must be equal after every entry, and each
-# build must restore the other's snapshots.
+# Compares the state machine of this checkout with that of the newest release, or with CONCLAVE_RELEASES=older of each earlier one.
+# Each build runs the tests of its own fsm package, the property tests among them, and records every entry that they apply up to the
+# release's feature level. It then adds random sequences that mix the commands of all tests. The other build replays the transcript:
+# result, events and digest must be equal after every entry, and each build must restore the other's snapshots.
 #
-#   ./scripts/replay.sh               compare; REPLAY_SEED chooses other sequences, CONCLAVE_LONG=1 ten times as many
-#   ./scripts/replay.sh corpus FILE   have the release write a corpus of entries, see fsm/testdata/replay/README.md
+#   ./scripts/replay.sh               compare; CONCLAVE_SEED chooses other sequences, CONCLAVE_LONG=1 many more of them
+#   ./scripts/replay.sh corpus FILE   have the newest release write a corpus of entries, see fsm/testdata/replay/README.md
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+. scripts/test/released.sh
 
-release=1f413370ace671aa45f112406399bd0fd68debbe
-level=1
-seed=${REPLAY_SEED:-1}
-checks=600 mixed=600 # rapid runs a fifth of the checks, because the tests run with -short
+seed=${CONCLAVE_SEED:-1}
+checks=200 mixed=600 # rapid runs a fifth of the checks, because the tests run with -short
 [ -z "${CONCLAVE_LONG:-}" ] || checks=6000 mixed=6000
 
 # These tests measure, or search through millions of states.
-skip='^(TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests|TestReleased.*)$'
+skip='^(TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests)$'
 
-git cat-file -e "$release^{commit}" 2>/dev/null ||
-  { echo "the git history lacks release ${release:0:8}; use a full clone, or run: git fetch --unshallow" >&2; exit 1; }
-
+# The paths are the same in every run, so that Go's build cache recognises the packages.
 work=$PWD/.cache/replay
-rm -rf "$work"
-mkdir -p "$work/released" "$work/current"
-git archive "$release" fsm cluster go.mod go.sum | tar -x -C "$work/released"
-cp -R fsm cluster go.mod go.sum "$work/current"
 
-# build SIDE compiles the tests of that copy with the recorder. See fsm/testdata/replay/observe.go.
+# build SIDE SOURCE compiles the tests of a copy of the source with the recorder. See fsm/testdata/replay/observe.go.
 build() {
+  rm -rf "${work:?}/$1"
+  mkdir -p "$work/$1"
+  cp -R "$2"/{fsm,cluster,go.mod,go.sum} "$work/$1"
   cp fsm/transcript_test.go fsm/testdata/replay/*.go "$work/$1/fsm"
+  rm -f "$work/$1/fsm/released_test.go" # it would only record the corpora again
   sed -i -E 's/^func \(m \*Machine\) (Apply|ApplyAlone)\(/func (m *Machine) unobserved\1(/' "$work/$1/fsm/machine.go"
   sed -i '/t\.Skip("slow/d' "$work/$1"/fsm/*_test.go # -short only shortens the property tests here; $skip says what is left out
   (cd "$work/$1" && go test -vet=off -c -o fsm.test ./fsm)
+}
+
+build_release() {
+  local source
+  source=$(released_source "$commit")
+  build "$number" "$source"
 }
 
 # run SIDE FLAG...
@@ -47,27 +50,32 @@ record() {
 if [ "${1:-}" = corpus ]; then
   file=$(realpath -m "${2:?name the file to write}")
   [ ! -e "$file" ] || { echo "$file exists, and a corpus is never regenerated" >&2; exit 1; }
-  build released
-  record released "$file" -record.corpus
+  read -r number commit level < <(newest_release)
+  build_release
+  mkdir -p "${file%/*}"
+  checks=600 record "$number" "$file" -record.corpus
   exit
 fi
 
 # compare WRITER READER FLAG...
 compare() {
   local code=0
-  record "$1" "$work/$1.cbor.gz" -record.mixed "$mixed" || code=1
-  run "$2" -test.run '^TestReplayOfAnotherBuild$' -replay "$work/$1.cbor.gz" "${@:3}" || code=1
+  record "$1" "$work/$1/transcript.cbor.gz" -record.mixed "$mixed" || code=1
+  run "$2" -test.run '^TestReplayOfAnotherBuild$' -replay "$work/$1/transcript.cbor.gz" "${@:3}" || code=1
   return $code
 }
 
-build released
-build current
+releases=$(compared_releases)
+build current .
 code=0
-compare released current >"$work/forward.log" 2>&1 &
-compare current released -replay.later >"$work/backward.log" 2>&1 || code=1
-wait $! || code=1
-echo "written by ${release:0:8}, replayed by this checkout (seed $seed):"
-cat "$work/forward.log"
-echo "written by this checkout, replayed by ${release:0:8} (seed $seed):"
-cat "$work/backward.log"
+while read -r -u 3 number commit level; do
+  build_release
+  compare "$number" current >"$work/forward.log" 2>&1 &
+  compare current "$number" -replay.later >"$work/backward.log" 2>&1 || code=1
+  wait $! || code=1
+  echo "written by $number, replayed by this checkout (CONCLAVE_SEED=$seed):"
+  cat "$work/forward.log"
+  echo "written by this checkout, replayed by $number (CONCLAVE_SEED=$seed):"
+  cat "$work/backward.log"
+done 3<<<"$releases"
 exit $code

@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 func TestFilesSavedInUTF16WithCRLFVerify(t *testing.T) {
-	s := unpack(t, corpora[0])
+	s := unpack(t, releases.Level1.Corpus())
 	for _, name := range []string{
 		"log/export.jsonl", "log/earlier.checkpoint", "log/nodes.keys", "log/data.proof", "log/n1.log-key",
 		"custodians/minutes.json", "custodians/alice.identity",

@@ -15,34 +15,18 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// testdata/README.md explains the two lists.
-const (
-	releasedList   = "testdata/interfaces/released.txt"
-	unreleasedList = "testdata/interfaces/unreleased.txt"
-)
+// unreleasedList has what was added since the newest release. testdata/README.md explains the lists.
+const unreleasedList = "testdata/interfaces/unreleased.txt"
 
 // interfaces has one line for each name that a user's program can depend on.
 type interfaces map[string]bool
 
 func (all interfaces) add(words ...string) { all[strings.Join(words, " ")] = true }
-
-// movedMembers are released JSON members of Vault's API that another Go declaration now writes, under the same name on the wire.
-var movedMembers = map[string]string{
-	"json decrypt plaintext":  "json plaintextMember plaintext",
-	"json each batch_results": "json batchMember batch_results",
-	"json each error":         "json errorMember error",
-	"json each reference":     "json referenceMember reference",
-	"json hmac hmac":          "json hmacMember hmac",
-	"json sealed ciphertext":  "json ciphertextMember ciphertext",
-	"json sealed key_version": "json dataKey key_version",
-	"json sign key_version":   "json keyVersionMember key_version",
-	"json sign signature":     "json signatureMember signature",
-	"json verify valid":       "json validMember valid",
-}
 
 func TestInterfacesOnlyGrow(t *testing.T) {
 	root, added := cli.Root(deps()), interfaces{}
@@ -51,14 +35,13 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 	added.api()
 	added.source(t, os.DirFS("../.."))
 
-	for _, line := range readList(t, releasedList) {
-		if moved, ok := movedMembers[line]; ok {
-			line = moved
+	for _, release := range releases.Upgradable() {
+		for _, line := range readList(t, "testdata/interfaces/"+release.Number+".txt") {
+			if !added[line] && !acceptsFormerName(root, line) {
+				t.Errorf("release %s has this, and it was changed or removed:\n\t%s", release.Number, line)
+			}
+			delete(added, line)
 		}
-		if !added[line] && !acceptsFormerName(root, line) {
-			t.Errorf("a release has this, and it was changed or removed:\n\t%s", line)
-		}
-		delete(added, line)
 	}
 	got := slices.Sorted(maps.Keys(added))
 	if os.Getenv("UPDATE_INTERFACES") != "" && !t.Failed() {

@@ -11,25 +11,24 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 )
-
-// corpora are the directories that testdata/write-corpus.sh filled with a released program. See testdata/README.md.
-var corpora = []string{"release-1f413370"}
 
 // corpusAddrs are the API and cluster addresses of the node that wrote a corpus.
 var corpusAddrs = []string{"127.0.0.1:27443", "127.0.0.1:27444"}
 
+// A corpus is a directory that testdata/write-corpus.sh filled with a released program. See testdata/README.md.
 // Certificates in a corpus expire, so the tests use none of its clients. Its custodians appoint a new administrator.
 func TestWhatAReleaseStoredOpens(t *testing.T) {
 	reserveCorpusAddrs(t)
-	for _, corpus := range corpora {
-		for name, test := range map[string]func(*shell){
+	for _, release := range releases.Upgradable() {
+		for name, test := range map[string]func(*shell, releases.Release){
 			"logs": logsVerify, "custodian files": custodianFilesOpen, "data directory": dataDirectoryServes, "backup": backupRestores,
 		} {
-			t.Run(corpus+"/"+name, func(t *testing.T) {
+			t.Run(release.Number+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				test(unpack(t, corpus))
+				test(unpack(t, release.Corpus()), release)
 			})
 		}
 	}
@@ -102,7 +101,7 @@ func (s *shell) prints(line string, texts ...string) {
 	}
 }
 
-func logsVerify(s *shell) {
+func logsVerify(s *shell, release releases.Release) {
 	// A checkpoint is a signed note: origin, size, root.
 	root := `"root":"` + strings.Split(string(s.read("log/later.checkpoint")), "\n")[2] + `"`
 	archive, key := s.glob("archive/n1-*")[0], " --log-key log/n1.log-key"
@@ -114,9 +113,12 @@ func logsVerify(s *shell) {
 	for _, dir := range []string{"data", archive} {
 		s.prints("usage list -o json --data-dir "+dir+key, `"key.encrypt"`, `"key.sign"`, `"key.datakey"`, `/administrator/admin"`)
 	}
+	if release.Level >= 2 {
+		s.prints("usage list -o json --data-dir data --action encrypt"+key, `"count":5`)
+	}
 }
 
-func custodianFilesOpen(s *shell) {
+func custodianFilesOpen(s *shell, _ releases.Release) {
 	card := strings.TrimSpace(string(s.read("custodians/alice.identity.pub")))
 	for _, file := range []string{"alice.identity", "alice.identity.pub", "without-share.identity"} {
 		s.prints("custodian show -o json custodians/"+file, card)
@@ -127,17 +129,20 @@ func custodianFilesOpen(s *shell) {
 }
 
 // dataDirectoryServes starts a node on the old token, snapshot, raft log, lifecycle log and usage log.
-func dataDirectoryServes(s *shell) {
+func dataDirectoryServes(s *shell, release releases.Release) {
 	s.configure("data")
 	s.serve()
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
 	s.keysWork()
+	if release.Level >= 2 {
+		s.level2Works()
+	}
 }
 
 var fingerprintLine = regexp.MustCompile(`([0-9a-f]{4}-){7}[0-9a-f]{4}`)
 
-// backupRestores also applies the file of restrictions beside the backup.
-func backupRestores(s *shell) {
+// backupRestores also applies the increment and the file of restrictions beside the backup.
+func backupRestores(s *shell, release releases.Release) {
 	s.configure("restored")
 	stdout, stderr, code := s.try("restore cluster.backup --config n1.yaml --reason test --complete --out request", nil)
 	fingerprint := fingerprintLine.FindAllString(stdout+stderr, 2)
@@ -151,6 +156,10 @@ func backupRestores(s *shell) {
 	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
 	s.serve()
 	s.keysWork()
+	if release.Level >= 2 {
+		s.releaseWallets()
+		s.level2Works()
+	}
 }
 
 // configure writes a node's settings, and makes the second custodian's file from the share on paper.

@@ -6,6 +6,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
+	"io"
 	"net/http"
 	"path"
 	"slices"
@@ -61,24 +63,42 @@ func (s *shell) keysWork() {
 
 // transitDecrypts sends a ciphertext in Vault's text form to Vault's API.
 func (s *shell) transitDecrypts(file string, want []byte) {
+	var reply struct{ Data struct{ Plaintext []byte } }
+	s.check(json.Unmarshal(s.call(http.MethodPost, "/v1/transit/decrypt/data", s.read(file)), &reply))
+	if !slices.Equal(reply.Data.Plaintext, want) {
+		s.t.Errorf("%s decrypts to %q", file, reply.Data.Plaintext)
+	}
+}
+
+// call sends a request that must succeed, as the administrator, and returns the body of the reply.
+func (s *shell) call(method, path string, body []byte) []byte {
+	s.t.Helper()
 	administrator, err := tls.LoadX509KeyPair(s.path("dora.crt"), s.path("dora.key"))
 	s.check(err)
+	status, reply := s.send(s.request(method, path, body), administrator)
+	if status != http.StatusOK {
+		s.t.Fatalf("%s %s: status %d: %s", method, path, status, reply)
+	}
+	return reply
+}
+
+func (s *shell) request(method, path string, body []byte) *http.Request {
+	request, err := http.NewRequestWithContext(s.t.Context(), method, "https://"+s.addr+path, bytes.NewReader(body))
+	s.check(err)
+	request.Header.Set("Content-Type", "application/json")
+	return request
+}
+
+func (s *shell) send(request *http.Request, as ...tls.Certificate) (status int, body []byte) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(s.read("ca.crt"))
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{administrator}}}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: as}}
 	defer transport.CloseIdleConnections()
-	url := "https://" + s.addr + "/v1/transit/decrypt/data"
-	response, err := (&http.Client{Transport: transport}).Post(url, "application/json", bytes.NewReader(s.read(file)))
+	response, err := transport.RoundTrip(request)
 	s.check(err)
-	var reply struct {
-		Data   struct{ Plaintext []byte }
-		Errors []string
-	}
-	s.check(json.NewDecoder(response.Body).Decode(&reply))
-	s.check(response.Body.Close())
-	if !slices.Equal(reply.Data.Plaintext, want) {
-		s.t.Errorf("%s decrypts to %q: %s", file, reply.Data.Plaintext, reply.Errors)
-	}
+	body, err = io.ReadAll(response.Body)
+	s.check(errors.Join(err, response.Body.Close()))
+	return response.StatusCode, body
 }
 
 // pluginDecrypts starts the Kubernetes KMS plugin on its old state file, and sends it what an API server has stored.

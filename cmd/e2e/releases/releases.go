@@ -1,8 +1,8 @@
-// Package releases gives tests the source and the program of a released commit. Both come from git history and are kept in
-// .cache/releases in the checkout, so each release is unpacked and built once. Any number of processes may ask at the same time.
+// Package releases has the table of releases, and gives tests the source and the program of each. Both come from git history and are
+// kept in .cache/releases in the checkout, so each release is unpacked and built once. Any number of processes may ask at the same time.
 //
-// Only the slow parts of the test suite may use it: the quick run must pass without git history. A commit that the history
-// lacks is an error and never a reason to skip, because a skipped compatibility test looks like one that passed.
+// Only the slow parts of the test suite may ask for them: the quick run must pass without git history. A commit that the
+// history lacks is an error and never a reason to skip, because a skipped compatibility test looks like one that passed.
 package releases
 
 import (
@@ -16,15 +16,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-)
-
-// Release is the full hash of a released commit.
-type Release string
-
-// The releases, oldest first.
-const (
-	Unnumbered Release = "f15aee960e1c23904cdf9fdb06fb2c1c6317912f" // f15aee9: its data format has no number
-	Level1     Release = "1f413370ace671aa45f112406399bd0fd68debbe" // 1f413370: data format 2, feature level 1
 )
 
 // ErrNoHistory means that the checkout does not hold the released commit.
@@ -54,22 +45,23 @@ func (r Release) Program(ctx context.Context) (string, error) {
 		build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", program, "./cmd/conclave")
 		build.Env = append(os.Environ(), "CGO_ENABLED=1", "GOWORK=off")
 		if err := run(build, source); err != nil {
-			return fmt.Errorf("building release %.8s: %w", r, err)
+			return fmt.Errorf("building release %s: %w", r.Number, err)
 		}
 		return nil
 	})
 }
 
 func (r Release) cached(root, name string) string {
-	return filepath.Join(root, ".cache", "releases", string(r), name)
+	return filepath.Join(root, ".cache", "releases", r.Commit, name)
 }
 
 func (r Release) unpack(ctx context.Context, root, dir string) error {
-	if err := run(exec.CommandContext(ctx, "git", "cat-file", "-e", string(r)+"^{commit}"), root); err != nil {
-		return fmt.Errorf("%w, and %s lacks release %.8s; use a full clone, or run git fetch --unshallow (%w)", ErrNoHistory, root, r, err)
+	if err := run(exec.CommandContext(ctx, "git", "cat-file", "-e", r.Commit+"^{commit}"), root); err != nil {
+		return fmt.Errorf("%w, and %s lacks release %s (%.8s); use a full clone, or run git fetch --unshallow (%w)",
+			ErrNoHistory, root, r.Number, r.Commit, err)
 	}
 	archive := dir + ".tar"
-	if err := run(exec.CommandContext(ctx, "git", "archive", "--output", archive, string(r)), root); err != nil {
+	if err := run(exec.CommandContext(ctx, "git", "archive", "--output", archive, r.Commit), root); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil {

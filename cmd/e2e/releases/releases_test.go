@@ -22,7 +22,7 @@ func checkout(t *testing.T) releases.Release {
 	output(t, "git", "init", "--quiet")
 	output(t, "git", "add", ".")
 	output(t, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false", "commit", "-m", "release")
-	return releases.Release(output(t, "git", "rev-parse", "HEAD"))
+	return releases.Release{Commit: output(t, "git", "rev-parse", "HEAD")}
 }
 
 func write(t *testing.T, path, text string) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -19,6 +21,7 @@ import (
 type cluster struct {
 	t        *testing.T
 	dir      string
+	release  releases.Release
 	old, new shell // the administrator, with each command line
 	nodes    []*node
 	api      *client.Client // fails over between all nodes
@@ -27,10 +30,11 @@ type cluster struct {
 // node begins with what ports.json of `conclave dev` says about it.
 type node struct {
 	ID, API, Cluster, Gossip string
+	KMIP                     string // empty before release 0.3
 
 	config string         // as `conclave dev` wrote it
 	api    *client.Client // calls this node only
-	server *process
+	server process
 }
 
 // settings make snapshots so frequent, and the log so short, that a node which was away needs a snapshot from the leader.
@@ -38,19 +42,22 @@ const settings = "snapshot: {threshold: 16, trailing_logs: 8, interval: 1s}\n"
 
 const custodians = "--identity dev-secrets/alice.custodian --identity dev-secrets/bob.custodian"
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T, release releases.Release) *cluster {
+	t.Helper()
 	dir := t.TempDir()
-	s := shell{t: t, dir: dir, env: []string{
+	conditions := harness.Shell{Dir: dir, Env: []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir,
 		"CONCLAVE_CACERT=dev-secrets/ca.crt", "CONCLAVE_CERT=dev-secrets/admin.crt", "CONCLAVE_KEY=dev-secrets/admin.key",
 	}}
-	c := &cluster{t: t, dir: dir, old: s, new: s}
-	c.old.program, c.new.program = released, current
-	return c
+	released, err := release.Program(t.Context())
+	must(t, err)
+	current, err := harness.Program(t.Context())
+	must(t, err)
+	return &cluster{t: t, dir: dir, release: release, old: shell{conditions, t, released}, new: shell{conditions, t, current}}
 }
 
 // dev runs `conclave dev` until it is ready, and connects to its nodes.
-func (c *cluster) dev(s shell, flags ...string) *process {
+func (c *cluster) dev(s shell, flags ...string) process {
 	c.t.Helper()
 	p := spawn(s, append([]string{"dev", "--dir", c.dir}, flags...)...)
 	p.says(c.t, "conclave dev: ready")
@@ -67,12 +74,12 @@ func (c *cluster) dev(s shell, flags ...string) *process {
 }
 
 // releasedCluster forms a cluster with the released program, and leaves it serving.
-func releasedCluster(t *testing.T, hsm string) *cluster {
+func releasedCluster(t *testing.T, release releases.Release, hsm string) *cluster {
 	t.Helper()
-	c := newCluster(t)
+	c := newCluster(t, release)
 	c.dev(c.old, "--hsm", hsm).stop(t)
 	for _, n := range c.nodes {
-		addrs := []string{n.API, n.Cluster, n.Gossip}
+		addrs := append([]string{n.API, n.Cluster, n.Gossip}, strings.Fields(n.KMIP)...)
 		if got := reserve(t, addrs); !slices.Equal(got, addrs) {
 			t.Fatalf("another process took one of the ports %q", addrs)
 		}
@@ -157,8 +164,8 @@ func (c *cluster) restartable(n *node) {
 		return is.GetId() != n.ID || len(is.GetRestartKeepers()) == len(c.nodes)-1
 	})
 	eventually(c.t, "can-restart allows "+n.ID, func() error {
-		if r := c.new.run("node can-restart " + n.ID); r.code != 0 {
-			return errors.New(r.stderr)
+		if r := c.new.run("node can-restart " + n.ID); r.Code != 0 {
+			return errors.New(r.Stderr)
 		}
 		return nil
 	})

@@ -43,11 +43,11 @@ func fill(c *cluster, mandatory []string) *contents {
 	for _, algorithm := range algorithms {
 		r := c.old.run("key create kept/" + algorithm + " --algorithm " + algorithm)
 		switch {
-		case r.code == 0:
+		case r.Code == 0:
 			supported = append(supported, algorithm)
 			s.remember("kept/"+algorithm, algorithm)
-		case r.code != kind.ExitUsage || slices.Contains(mandatory, algorithm):
-			c.t.Fatalf("creating a key of %s: exit %d\n%s", algorithm, r.code, r.stderr)
+		case r.Code != kind.ExitUsage || slices.Contains(mandatory, algorithm):
+			c.t.Fatalf("creating a key of %s: exit %d\n%s", algorithm, r.Code, r.Stderr)
 		}
 	}
 	c.t.Logf("algorithms: %s", supported)
@@ -55,6 +55,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	s.fillRights()
 	s.fillApprovals()
 	s.fillCA()
+	if c.release.Level >= 2 {
+		s.fillLevel2()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -140,7 +143,7 @@ func (s *contents) fillApprovals() {
 // open asks for a deactivation that needs two approvals, and gives it one.
 func (s *contents) open(key string) (request string) {
 	s.t.Helper()
-	request = strings.Split(s.old.exits(5, "nothing was done yet", "key deactivate "+key+" --reason test -o json").stdout, `"`)[3]
+	request = strings.Split(s.old.exits(5, "nothing was done yet", "key deactivate "+key+" --reason test -o json").Stdout, `"`)[3]
 	s.old.as("officer1").ok("request approve " + request)
 	return request
 }
@@ -188,6 +191,9 @@ func (s *contents) intact() {
 		cli.as("app").exits(4, "", "sign kept/rsa-2048 --in message")
 		cli.as("revoked").exits(4, "", "sign kept/ecdsa-p256 --in message")
 		cli.ok("sign kept/ecdsa-p256 --in message --token-file batch.token")
+		if s.release.Level >= 2 {
+			s.level2Works(n)
+		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
 	for _, command := range listings {

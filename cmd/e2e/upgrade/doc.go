@@ -1,4 +1,5 @@
-// Package upgrade tests a real upgrade from the latest release to this source. It has no code of its own.
+// Package upgrade tests a real upgrade from the newest release to this source, or with CONCLAVE_RELEASES=older directly from each
+// earlier one. It has no code of its own.
 //
 // The released program, built from git history by package releases, forms a cluster of three processes and fills it. The nodes are
 // then upgraded one by one under load, one is rolled back, and the feature level is raised. After every step the same checks run on

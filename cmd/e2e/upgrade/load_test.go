@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -57,7 +58,7 @@ func startLoad(c *cluster) *load {
 }
 
 func (l *load) round(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, harness.Patience)
 	defer cancel()
 	if _, err := l.api.CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: name, Algorithm: "aes-256-gcm"}); err != nil {
 		return fmt.Errorf("creating %s: %w", name, err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -19,8 +20,9 @@ type upgrade struct {
 	began time.Time
 }
 
-func TestRollingUpgrade(t *testing.T) {
-	t.Parallel()
+func TestRollingUpgrade(t *testing.T) { fromEachRelease(t, rollingUpgrade) }
+
+func rollingUpgrade(t *testing.T, release releases.Release) {
 	for hsm, mandatory := range map[string][]string{
 		"soft":    algorithms,
 		"softhsm": softHSMAlgorithms,
@@ -28,11 +30,11 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Run(hsm, func(t *testing.T) {
 			t.Parallel()
 			u := &upgrade{began: time.Now()}
-			u.contents = fill(releasedCluster(t, hsm), mandatory)
+			u.contents = fill(releasedCluster(t, release, hsm), mandatory)
 			u.everyday("before", u.new, u.old)
 			u.sameAnswers()
 			u.load = startLoad(u.cluster)
-			u.check("all nodes run the release", releasedLevel)
+			u.check("all nodes run the release", u.release.Level)
 
 			u.thereAndBack()
 			u.nodeByNode()
@@ -88,20 +90,20 @@ func (u *upgrade) thereAndBack() {
 	u.start(second, u.old, "")
 	second.server.says(u.t, "Installed remote snapshot")
 	u.leads(first)
-	u.check("n1 is upgraded and leads, and n2 got a snapshot from it", releasedLevel)
+	u.check("n1 is upgraded and leads, and n2 got a snapshot from it", u.release.Level)
 	for _, n := range u.nodes {
 		u.cannotRaise(u.new.at(n), 2, "upgrade")
 	}
 
 	u.install(first, u.old, "")
-	u.check("n1 is rolled back", releasedLevel)
+	u.check("n1 is rolled back", u.release.Level)
 }
 
 func (u *upgrade) nodeByNode() {
 	for _, n := range u.nodes {
 		u.cannotRaise(u.new, 2, "upgrade")
 		u.install(n, u.new, "")
-		u.check(n.ID+" is upgraded", releasedLevel)
+		u.check(n.ID+" is upgraded", u.release.Level)
 	}
 	u.everyday("upgraded", u.old, u.new)
 	u.old.ok("backup verify upgraded.backup --identity dev-secrets/alice.custodian")
@@ -128,9 +130,9 @@ func (u *upgrade) advises(cli shell, level uint32) {
 	u.t.Helper()
 	text, status := cli.exits(0, "", "status"), decode[levelStatus](cli, "status")
 	want := level != 0
-	if status.RaisableTo != level || slices.ContainsFunc(status.Notices, namesRaise) != want || namesRaise(text.stderr) != want ||
+	if status.RaisableTo != level || slices.ContainsFunc(status.Notices, namesRaise) != want || namesRaise(text.Stderr) != want ||
 		slices.ContainsFunc(status.Warnings, namesRaise) {
-		u.t.Fatalf("a raise to level %d is possible (0: none), and the status says %+v\n%s", level, status, text.stderr)
+		u.t.Fatalf("a raise to level %d is possible (0: none), and the status says %+v\n%s", level, status, text.Stderr)
 	}
 }
 
@@ -140,10 +142,13 @@ func (u *upgrade) cannotRaise(cli shell, code int, says string, flags ...string)
 	cli.exits(code, says, "level raise", flags...)
 }
 
+// raise takes one step for each level, so more than one if the upgrade has skipped a release.
 func (u *upgrade) raise() {
-	for level := uint32(releasedLevel + 1); level <= fsm.FeatureLevel; level++ {
+	for level := u.release.Level + 1; level <= fsm.FeatureLevel; level++ {
 		u.advises(u.new, level)
-		u.new.ok("level raise")
+		if raised := u.new.exits(0, "", "level raise"); namesRaise(raised.Stderr) != (level < fsm.FeatureLevel) {
+			u.t.Errorf("the raise to level %d of %d says: %s", level, fsm.FeatureLevel, raised.Stderr)
+		}
 	}
 	u.advises(u.new, 0)
 	u.new.exits(0, "already at feature level", "level raise")
@@ -194,19 +199,19 @@ func (u *upgrade) restore() {
 	for name, cli := range map[string]shell{"alice": u.old, "bob": u.new} {
 		cli.exits(0, "", fmt.Sprintf(
 			"custodian answer restore.request --identity dev-secrets/%s.custodian --out %[1]s.answer --complete --give-up n1,n2,n3", name,
-		), "--fingerprint", fingerprint.FindStringSubmatch(asked.stderr)[1])
+		), "--fingerprint", fingerprint.FindStringSubmatch(asked.Stderr)[1])
 	}
 	u.new.ok(restore + "--answer alice.answer --answer bob.answer")
 	for _, cli := range []shell{u.new, u.old} {
 		n.server = spawn(cli, "server", "--config", "restored.yaml")
 		eventually(u.t, "custodians unseal the restored node", func() error {
-			if r := cli.run("ceremony unseal " + custodians); r.code != 0 {
-				return fmt.Errorf("exit %d\n%s", r.code, r.stderr)
+			if r := cli.run("ceremony unseal " + custodians); r.Code != 0 {
+				return fmt.Errorf("exit %d\n%s", r.Code, r.Stderr)
 			}
 			return nil
 		})
 		u.serving()
-		if got := u.status().GetFeatureLevel(); got != releasedLevel {
+		if got := u.status().GetFeatureLevel(); got != u.release.Level {
 			u.t.Errorf("the restored cluster is at level %d", got)
 		}
 		u.keysOpen(n)
@@ -216,14 +221,15 @@ func (u *upgrade) restore() {
 }
 
 // TestDevRaisesItsCluster, which the release made.
-func TestDevRaisesItsCluster(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
+func TestDevRaisesItsCluster(t *testing.T) { fromEachRelease(t, devRaisesItsCluster) }
+
+func devRaisesItsCluster(t *testing.T, release releases.Release) {
+	c := newCluster(t, release)
 	dev := c.dev(c.old)
 	c.old.ok("key create kept --algorithm aes-256-gcm")
 	decrypts, err := encrypted(t.Context(), c.api, "kept")
 	must(t, err)
-	if got := c.status().GetFeatureLevel(); got != releasedLevel {
+	if got := c.status().GetFeatureLevel(); got != release.Level {
 		t.Fatalf("the release made a cluster of level %d", got)
 	}
 	dev.stop(t)

@@ -5,6 +5,7 @@ package fsm
 
 // Observed is an entry that a machine has applied.
 type Observed struct {
+	Machine       *Machine
 	Before, After *State
 	Index         uint64
 	Entry         []byte
@@ -19,6 +20,13 @@ var Observe = func(Observed) {}
 // maxObserved ends the recording of a long log, because each digest takes time in proportion to the state.
 const maxObserved = 400
 
+// AtLevel returns a copy of the state at another feature level.
+func (s *State) AtLevel(level uint32) *State {
+	next := s.copy()
+	next.cluster.FeatureLevel = level
+	return next
+}
+
 func (m *Machine) Apply(index uint64, data []byte) (Result, []Event, error) {
 	if index > maxObserved {
 		return m.unobservedApply(index, data)
@@ -26,7 +34,7 @@ func (m *Machine) Apply(index uint64, data []byte) (Result, []Event, error) {
 	before := m.work.copy()
 	r, events, err := m.unobservedApply(index, data)
 	if err == nil {
-		Observe(Observed{before, m.work.copy(), index, data, false, r, events})
+		Observe(Observed{m, before, m.work.copy(), index, data, false, r, events})
 	}
 	return r, events, err
 }
@@ -35,7 +43,7 @@ func (m *Machine) ApplyAlone(index uint64, e Entry) (Result, []Event) {
 	before := m.work.copy()
 	r, events := m.unobservedApplyAlone(index, e)
 	if data, err := EncodeEntry(e); err == nil && index <= maxObserved {
-		Observe(Observed{before, m.work.copy(), index, data, true, r, events})
+		Observe(Observed{m, before, m.work.copy(), index, data, true, r, events})
 	}
 	return r, events
 }

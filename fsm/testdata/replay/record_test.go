@@ -38,7 +38,11 @@ func TestMain(m *testing.M) {
 	if *recordCorpus {
 		r.selection = &selection{map[string]selected{}, map[int][]string{}}
 	}
-	fsm.Observe = r.observe
+	var second repetition
+	fsm.Observe = func(o fsm.Observed) {
+		r.observe(o)
+		second.follow(o)
+	}
 	code := m.Run()
 	if err := errors.Join(r.mix(), r.write()); err != nil {
 		fmt.Println(err)
@@ -96,7 +100,8 @@ func (r *recorder) observe(o fsm.Observed) {
 		tr.Snapshot = snapshotBytes(o.After)
 	}
 	r.add(tr)
-	if r.selection != nil {
+	// Lower levels have the corpora of their own releases.
+	if r.selection != nil && (uint(o.After.FeatureLevel()) == *recordLevel || !o.After.Initialised()) {
 		r.selection.offer(o, len(r.all)-1, r.all[len(r.all)-1].depth)
 	}
 	if e, err := fsm.DecodeEntry(tr.Entry); err == nil && fsm.ActionOf(e.Command) != "" && tr.Result.Code == fsm.CodeOK && !tr.Alone {
