@@ -90,6 +90,9 @@ const (
 )
 
 func TestOversizedInputIsRefusedUnderAMemoryCap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	dir := repeated(t, "{", "", 0, "")
 	if err := os.Truncate(filepath.Join(dir, "in"), 1<<30); err != nil { // sparse
 		t.Fatal(err)
@@ -116,6 +119,9 @@ func TestOversizedInputIsRefusedUnderAMemoryCap(t *testing.T) {
 }
 
 func TestHostileShapesAreRefusedUnderAMemoryCap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const apply, resume = "apply -f in --dry-run", "bulk continue in --yes"
 	long, key := strings.Repeat("a", 1<<20), "keys:\n- name: a\n  algorithm: ed25519\n"
 	for name, c := range map[string]struct {
@@ -140,6 +146,9 @@ func TestHostileShapesAreRefusedUnderAMemoryCap(t *testing.T) {
 
 // These files have the largest size and few values. Their errors come after the check of the size.
 func TestInputAtItsLimitIsReadUnderAMemoryCap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, c := range []struct {
 		line, head string
 		mib        int

@@ -13,6 +13,9 @@ import (
 // TestCompletingNeverHangs: a node that accepts connections and says nothing costs a person no more than a Tab key may take, and a second node that
 // answers is reached all the same.
 func TestCompletingNeverHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel() // it waits
 	cluster := transporttest.Start(t)
 	if _, err := cluster.Client(nil).CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "payments", Algorithm: "ed25519"}); err != nil {

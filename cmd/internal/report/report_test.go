@@ -143,6 +143,9 @@ func (w *world) says(texts []string, want string) {
 }
 
 func TestInventory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newWorld(t, "bob carl", "n1", "n2")
 	w.Certified()
 	w.do("", `key create pay/sign --algorithm rsa-2048 --label users=bob --link certificate=shop --purpose =cmd|calc
@@ -333,6 +336,9 @@ func TestAccessIsTheClustersAnswer(t *testing.T) {
 
 // TestThePlanCanBeCarriedOut follows its commands. Afterwards those can use the successors who could use the old keys, and nobody else.
 func TestThePlanCanBeCarriedOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newWorld(t, "bob carl dora")
 	w.do("", `class create old --from standard --algorithm ecdsa-p256
 		key create m/sign --algorithm ed25519 --label users=bob --link certificate=shop

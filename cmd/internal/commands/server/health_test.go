@@ -134,6 +134,9 @@ func TestHealthOfNobody(t *testing.T) {
 		}
 	})
 	t.Run("silence", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("waits for the time limit")
+		}
 		file, dataDir := configured(t, t.TempDir())
 		l, err := nodesocket.Listen(dataDir)
 		if err != nil {
