@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 func TestNodeURI(t *testing.T) {
@@ -24,7 +25,7 @@ func TestNodeURI(t *testing.T) {
 
 // TestPeerIDHasOneReading: a URI that is taken for a node's is the canonical one of that node, to the letter.
 func TestPeerIDHasOneReading(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		text := rapid.StringMatching(`(spiffe|http)://([a-z]@)?(blue|red)(:1)?/(node|user)/[a-zA-Z0-9.%/?#_-]{0,6}`).Draw(t, "uri")
 		u, err := url.Parse(text)
 		if err != nil {

@@ -1,12 +1,12 @@
 package fsm_test
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
@@ -361,8 +361,9 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 // TestNothingIsExecutedWithoutItsQuorum, whatever approvers, the requester and the clock do in whatever order. The test keeps its own list of who counts.
 func TestNothingIsExecutedWithoutItsQuorum(t *testing.T) {
 	start, executed := newBoard(t), 0
-	for seed := range uint64(300) {
-		r, s := rand.New(rand.NewPCG(seed, 0)), *start.stage
+	r := seed.Rand(t)
+	for round := range 300 {
+		s := *start.stage
 		s.m = fsm.Continue(start.m.State())
 		people, open, gone := []caller{start.olga, start.omar, start.otto}, s.asks(destroyK), map[caller]bool{}
 		var signed []caller
@@ -384,7 +385,7 @@ func TestNothingIsExecutedWithoutItsQuorum(t *testing.T) {
 			counting := len(slices.DeleteFunc(slices.Clone(signed), func(c caller) bool { return gone[c] }))
 			result, _ := s.apply(destroyK)
 			if done := result.Code == fsm.CodeOK; done != (counting >= 2) {
-				t.Fatalf("seed %d: %d approvals count: %s %s", seed, counting, result.Code, result.Message)
+				t.Fatalf("round %d: %d approvals count: %s %s", round, counting, result.Code, result.Message)
 			} else if done {
 				executed++
 				break

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -244,7 +245,7 @@ func (g *game) step() {
 // comes into force each time the key's own limit is ended.
 func TestBudgetsAreNeverExceeded(t *testing.T) {
 	most := fsm.Amount{}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		g := newGame(t, rt, rapid.Bool().Draw(rt, "exact"), rapid.Bool().Draw(rt, "class"))
 		for range rapid.IntRange(1, 150).Draw(rt, "steps") {
 			g.step()

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -41,7 +42,7 @@ func (m *exportModel) may(v fsm.Version) bool {
 // exportable than the key.
 func TestNothingElseIsExported(t *testing.T) {
 	actions := []fsm.Action{fsm.ActionSuspend, fsm.ActionResume, fsm.ActionDeactivate, fsm.ActionCompromise, fsm.ActionDestroy, fsm.ActionCancelDestroy}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		id := fsm.KeyID(uuid("k"))
 		m := &exportModel{paused: map[fsm.Version]bool{}, states: map[fsm.Version]string{}, born: map[fsm.Version]bool{}}

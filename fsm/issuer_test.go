@@ -290,7 +290,7 @@ func TestWhatHasEndedIsForgotten(t *testing.T) {
 
 func TestOneIdentityLeavesRoomForOthers(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it issues twenty thousand certificates; the part race runs it")
+		t.Skip("slow")
 	}
 	s := cluster(t, true).withAuthority()
 	for n := range fsm.MaxIssuedToOne {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/tidwall/btree"
 	"pgregory.net/rapid"
+
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 func keyNumber(i int) KeyName { return KeyName(fmt.Sprintf("payments/key-%06d", i)) }
@@ -20,7 +22,7 @@ func keyNumber(i int) KeyName { return KeyName(fmt.Sprintf("payments/key-%06d", 
 func TestKeyIndex(t *testing.T) {
 	for _, mask := range []uint64{^uint64(0), 0x1f, 0xf << 30, 0} {
 		t.Run(fmt.Sprintf("%#x", mask), func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) {
+			property.Check(t, func(t *rapid.T) {
 				x := newKeyIndex()
 				full := x.places.tag
 				x.places.tag = func(name KeyName) uint64 { return full(name) & mask }

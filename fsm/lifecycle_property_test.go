@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -113,7 +114,7 @@ func wantSameCalendar(rt *rapid.T, a, b *fsm.State) {
 // TestEverythingDueIsDoneOnce: a scheduler that proposes all that is due twice, as two leaders would, does each exactly once, and what it
 // leaves is refused for a reason that people must remove.
 func TestEverythingDueIsDoneOnce(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		for range rapid.IntRange(5, 40).Draw(rt, "entries") {
 			s.applyEntry(randomEntry(rt, s))

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -73,7 +74,7 @@ func randomEntry(rt *rapid.T, s *stage) fsm.Entry {
 // TestApplyDeterministic: another machine that gets the same log in other batches, and is restored from its own snapshot on
 // the way, says and becomes the same.
 func TestApplyDeterministic(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		other := fsm.New()
 		for i, data := range s.log {
@@ -129,7 +130,7 @@ func states(s *fsm.State) map[string]string {
 }
 
 func TestNoIllegalTransition(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		for range rapid.IntRange(1, 40).Draw(rt, "entries") {
 			before := states(s.m.State())
@@ -188,7 +189,7 @@ func TestRefusalsLeaveNoTrace(t *testing.T) {
 		all[0].body = canonicalCBOR(first)
 		return sealed(all...)
 	}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := furnished(t)
 		for range rapid.IntRange(1, 6).Draw(rt, "entries") {
 			e := fsm.Entry{Command: randomCommand(rt, s), Actor: alice, RequestID: s.requestID()}
@@ -206,7 +207,7 @@ func TestRefusalsLeaveNoTrace(t *testing.T) {
 
 // TestRepeatsChangeNothing: any entry again, at once, is answered as before.
 func TestRepeatsChangeNothing(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := furnished(t)
 		for range rapid.IntRange(1, 6).Draw(rt, "entries") {
 			e := fsm.Entry{Command: randomCommand(rt, s), Actor: alice, RequestID: s.requestID()}

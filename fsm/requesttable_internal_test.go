@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 func TestPackedRequestsKeepTheirFieldsAndOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		packed, model := newRequestTable(), map[requestKey]request{}
 		for _, r := range rapid.SliceOf(rapid.Make[request]()).Draw(t, "requests") {
 			r.Key = requestKey(rapid.StringMatching("[9a]1234567-89ab-7cde-8f01-23456789abc[0f][ab]{0,2}").Draw(t, "key"))

@@ -1,13 +1,14 @@
 package fsm
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cluster/seed"
 )
 
 func TestTrimmingChangesNeitherATreeNorItsCopies(t *testing.T) {
-	order := rand.New(rand.NewPCG(1, 2)).Perm(5000)
+	order := seed.Rand(t).Perm(5000)
 	tree, dues := newSorted[int, int](), newSchedule()
 	for i, n := range order {
 		tree.Set(n, n)

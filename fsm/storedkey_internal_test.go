@@ -10,6 +10,8 @@ import (
 	"weak"
 
 	"pgregory.net/rapid"
+
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 // usualKey has a different value in each field that is packed, so that a swap of two shows.
@@ -51,7 +53,7 @@ func TestAStoredKeyKeepsEveryField(t *testing.T) {
 			}
 		}
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		k := usualKey(rapid.IntRange(1, maxPackedVersions+1).Draw(t, "versions"))
 		all := fields(k)
 		for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(all)-1), 0, 4).Draw(t, "fields") {

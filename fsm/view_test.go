@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -90,7 +91,7 @@ func TestFingerprintsOfNodes(t *testing.T) {
 
 // TestAMajorityOfTheRosterStays whatever is ordered, unless a node was stolen; and a view says of each who stays.
 func TestAMajorityOfTheRosterStays(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s := cluster(t, true)
 		for range rapid.IntRange(1, 40).Draw(rt, "entries") {
 			s.applyEntry(randomEntry(rt, s))

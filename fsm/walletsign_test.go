@@ -3,7 +3,6 @@ package fsm_test
 import (
 	"crypto/x509"
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
 )
 
@@ -376,26 +376,27 @@ func mostThatCanBeMined(all []given, used string) (most int) {
 // TestNoWindowExceedsItsLimit compares the totals with a search. With one input for each transaction, as on Ethereum, they are equal,
 // so nothing is refused that would fit.
 func TestNoWindowExceedsItsLimit(t *testing.T) {
-	for seed := range uint64(4) {
-		random, x := rand.New(rand.NewPCG(seed, 51)), newExchange(t, bitcoinRules("20"))
-		single := seed%2 == 0
+	random := seed.Rand(t)
+	for round := range 4 {
+		x := newExchange(t, bitcoinRules("20"))
+		single := round%2 == 0
 		var window []given
 		for step := range 150 {
 			x.wait(time.Duration(random.IntN(5)) * time.Hour)
 			window = slices.DeleteFunc(window, func(g given) bool { return !g.at.Add(aDay).After(x.clock) })
 			g := given{amount: 1 + random.IntN(9), at: x.clock}
-			for _, input := range random.Perm(6)[:1+int(seed%2)*random.IntN(3)] {
+			for _, input := range random.Perm(6)[:1+(round%2)*random.IntN(3)] {
 				g.inputs += string(rune('a' + input))
 			}
 			r, _ := x.applyEntry(fsm.Entry{Command: bitcoins(g.inputs, fmt.Sprint(g.amount), shop), Actor: x.app.id})
 			most := mostThatCanBeMined(append(slices.Clip(window), g), "")
 			if signed := r.Code == fsm.CodeOK; signed && most > 20 || !signed && (r.Code != fsm.CodeBudget || single && most <= 20) {
-				t.Fatalf("seed %d, step %d: %s, and %d could be mined: %s", seed, step, r.Code, most, r.Message)
+				t.Fatalf("round %d, step %d: %s, and %d could be mined: %s", round, step, r.Code, most, r.Message)
 			} else if signed {
 				window = append(window, g)
 			}
 			if spent := strings.Fields(x.spent())[0]; single && spent != fmt.Sprint(mostThatCanBeMined(window, "")) {
-				t.Fatalf("seed %d, step %d: spent %s of %v", seed, step, spent, window)
+				t.Fatalf("round %d, step %d: spent %s of %v", round, step, spent, window)
 			}
 			if step%50 == 49 {
 				x.reload()
@@ -407,7 +408,7 @@ func TestNoWindowExceedsItsLimit(t *testing.T) {
 // TestATighteningAllowsNothingNew has one wallet get random rules that count as tighter, and another keep the old ones. Whatever the
 // first one signs without approvers, the second one does.
 func TestATighteningAllowsNothingNew(t *testing.T) {
-	random, destinations := rand.New(rand.NewPCG(51, 2)), []string{cold, shop, haven, mallory}
+	random, destinations := seed.Rand(t), []string{cold, shop, haven, mallory}
 	draw := func() fsm.WalletRules {
 		rules, groups := bitcoinRules(""), make([][]string, 3)
 		for _, to := range destinations[:3] {

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/hsm"
 )
 
@@ -53,7 +54,7 @@ func equal(a, b hsm.Binding) bool {
 
 // TestBindingMessageIsInjective: two different pairs of binding and blob never give the same bytes.
 func TestBindingMessageIsInjective(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		a, b := drawBinding(t, "a"), drawBinding(t, "b")
 		blobs := rapid.SliceOfN(rapid.Byte(), 0, 2)
 		x, y := blobs.Draw(t, "blob a"), blobs.Draw(t, "blob b")

@@ -6,8 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
-	"hash/crc32"
-	mathrand "math/rand/v2"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -57,9 +57,9 @@ func TestMalformedRequests(t *testing.T) {
 		for round := range rounds {
 			t.Run(group, func(t *testing.T) {
 				t.Parallel()
-				s := newStage(t)
+				s, chosen := newStage(t), seed.Of(t)
 				for _, m := range methods {
-					s.in.Rand = mathrand.New(mathrand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(m.Name()))), uint64(round)))
+					s.in.Rand = seed.Stream(chosen, fmt.Sprint(m.Name(), round))
 					s.pester(m, more)
 				}
 			})

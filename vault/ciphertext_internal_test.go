@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 )
@@ -44,7 +45,7 @@ func TestHeaderIsStable(t *testing.T) {
 }
 
 func TestHeaderRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		id := uuid.UUID(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "id"))
 		v := fsm.Version(rapid.Uint32Min(1).Draw(t, "version"))
 		body := rapid.SliceOfN(rapid.Byte(), 12+16, 64).Draw(t, "body")
@@ -119,7 +120,7 @@ func contexts() *rapid.Generator[map[string]string] {
 // hold, and in whatever order a map gives its pairs.
 func TestContextsAreUnambiguous(t *testing.T) {
 	h := mustHeader(t, someKey, 1)
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		a, b := contexts().Draw(t, "a"), contexts().Draw(t, "b")
 		if equal := bytes.Equal(h.aad(a), h.aad(b)); equal != maps.Equal(a, b) {
 			t.Fatalf("%q and %q: the same associated data: %v", a, b, equal)

@@ -4,10 +4,12 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cluster/seed"
 )
 
-// seeds of one size: 10 virtual minutes each, a fifth of a second in real time, eight times that under the race detector.
-func seeds() uint64 {
+// rounds of one size: 10 virtual minutes each, a fifth of a second in real time, eight times that under the race detector.
+func rounds() uint64 {
 	if os.Getenv("CONCLAVE_LONG") != "" {
 		return 1000
 	}
@@ -16,17 +18,18 @@ func seeds() uint64 {
 
 // TestNoValidLeaseBesideAnOldState is the promise, for the protocol alone, under everything that messages, clocks and crashes do.
 func TestNoValidLeaseBesideAnOldState(t *testing.T) {
+	models := seed.Rand(t)
 	for _, size := range []int{3, 5} {
 		var acks, faults, grants, fences int
-		for seed := range seeds() {
-			m := newModel(t, size, seed)
+		for round := range rounds() {
+			m := newModel(t, size, models.Uint64())
 			m.campaign(10*time.Minute, nil)
 			acks, faults, grants, fences = acks+m.acks, faults+m.faults, grants+m.grants, fences+m.fences
 			if m.violations > 0 {
-				t.Fatalf("%d nodes, seed %d: %d violations", size, seed, m.violations)
+				t.Fatalf("%d nodes, round %d: %d violations", size, round, m.violations)
 			}
 		}
-		t.Logf("%d nodes: %d minutes, %d acknowledgements, %d faults, %d leases, %d fences", size, 10*seeds(), acks, faults, grants, fences)
+		t.Logf("%d nodes: %d minutes, %d acknowledgements, %d faults, %d leases, %d fences", size, 10*rounds(), acks, faults, grants, fences)
 		if acks < 1000 || faults < 1000 || grants < 10_000 || fences < 1000 {
 			t.Error("too little happened for this to say anything")
 		}
@@ -40,7 +43,7 @@ func TestWhatIsAskedOfCallers(t *testing.T) {
 		"the state machine's index, not raft's":           func(m *model) { m.report = func(p *process) uint64 { return p.commit } },
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newModel(t, 3, 0)
+			m := newModel(t, 3, seed.Of(t))
 			alter(m)
 			m.campaign(10*time.Minute, func() bool { return m.violations > 0 })
 			if m.violations == 0 {

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 // fakeClock moves when told to.
@@ -40,7 +41,7 @@ func TestConfigLimits(t *testing.T) {
 }
 
 func TestWaitCoversTheSlowestHolder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		cfg := lease.Config{
 			D:   time.Duration(rapid.Int64Range(1, int64(time.Minute)).Draw(t, "d")),
 			Rho: rapid.Float64Range(0.084, 0.5).Draw(t, "rho"),

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 )
 
 // party is processes that hear each other. Real time passes for all of them; a clock that is frozen stands still.
@@ -103,7 +104,7 @@ func TestHearsayHidesNothing(t *testing.T) {
 
 // TestRatesAndDelaysAreNoEvidence: clocks anywhere within the margin, leaders that change, and words that arrive late.
 func TestRatesAndDelaysAreNoEvidence(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p := newParty("n1", "n2", "n3")
 		for _, name := range []string{"n1", "n2", "n3"} {
 			p.rates[name] = rapid.SampledFrom([]float64{0.9, 1, 1.1}).Draw(t, name)

@@ -3,13 +3,13 @@ package store_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cluster/store"
 )
 
@@ -80,7 +80,7 @@ func TestADamagedFileIsFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	random, found, silent := rand.New(rand.NewPCG(1, 2)), 0, 0
+	random, found, silent := seed.Rand(t), 0, 0
 	try := func(what string, content []byte) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/cluster/store"
 )
 
@@ -248,7 +249,7 @@ func TestAFullDiskIsNoFailure(t *testing.T) {
 }
 
 func TestSealedRecordsOpenOnlyAsThemselves(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		record := rapid.Custom(func(t *rapid.T) store.Record {
 			return store.Record{
 				Kind: store.Kind(rapid.IntRange(1, 2).Draw(t, "kind")), Index: rapid.Uint64().Draw(t, "index"),

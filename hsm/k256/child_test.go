@@ -11,6 +11,7 @@ import (
 	"github.com/btcsuite/btcd/txscript"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/hsm/k256"
 )
 
@@ -26,7 +27,7 @@ func succeed(t *rapid.T, err error) {
 }
 
 func TestChildrenAreThoseOfBtcd(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		seed := drawBytes(t, "seed")
 		index := rapid.OneOf(rapid.Uint32(), rapid.Uint32Min(k256.Hardened))
 		path := rapid.SliceOfN(index, 0, 4).Draw(t, "path")
@@ -54,7 +55,7 @@ func TestChildrenAreThoseOfBtcd(t *testing.T) {
 }
 
 func TestTaprootSignaturesAreThoseOfBtcd(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		seed, digest, aux := drawBytes(t, "seed"), drawBytes(t, "digest"), drawBytes(t, "aux")
 		internal, _, err := k256.Master(seed[:])
 		succeed(t, err)

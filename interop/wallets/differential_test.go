@@ -16,6 +16,7 @@ import (
 	"github.com/ethereum/go-ethereum/signer/core/apitypes"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 
@@ -219,9 +220,9 @@ func typedDataAgrees(t *rapid.T) {
 	}
 }
 
-func TestTransactionsAgreeWithGeth(t *testing.T) { rapid.Check(t, transactionsAgree) }
+func TestTransactionsAgreeWithGeth(t *testing.T) { property.Check(t, transactionsAgree) }
 
-func TestTypedDataAgreesWithGeth(t *testing.T) { rapid.Check(t, typedDataAgrees) }
+func TestTypedDataAgreesWithGeth(t *testing.T) { property.Check(t, typedDataAgrees) }
 
 // seed gives the fuzzer enough bytes for a whole case to start from.
 func seed(f *testing.F) {

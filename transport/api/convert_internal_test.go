@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -315,7 +316,7 @@ func custodians() *rapid.Generator[fsm.Custodian] {
 }
 
 func TestRosterRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		r := fsm.Roster{
 			Version: rapid.Uint32().Draw(t, "version"), ClusterID: rapid.String().Draw(t, "cluster"), Threshold: rapid.Uint32().Draw(t, "threshold"),
 			Custodians: rapid.SliceOf(custodians()).Draw(t, "custodians"),

@@ -12,6 +12,7 @@ import (
 	"github.com/cloudflare/circl/secretsharing"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
 
@@ -66,7 +67,7 @@ func TestOneShareTooFewInterpolatesToAnotherSecret(t *testing.T) {
 }
 
 func TestDealProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 8).Draw(t, "n")
 		threshold := rapid.IntRange(1, n).Draw(t, "threshold")
 		entropy := rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "entropy")
@@ -95,7 +96,7 @@ func TestDealProperties(t *testing.T) {
 // Whatever bit of a share is turned, it is refused, and Combine names its number.
 func TestTamperedShareIsNamed(t *testing.T) {
 	shares, commitments := deal(t, newSecret(t), 2, 3)
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		b := shares[1].Encode()
 		bit := rapid.IntRange(0, len(b)*8-1).Draw(t, "bit")
 		b[bit/8] ^= 1 << (bit % 8)

@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
 
@@ -27,7 +28,7 @@ var shareInfo = ceremony.Info{ClusterID: "c1", Ceremony: "id", Node: "n1", Custo
 
 func TestSealToNodeRoundTrip(t *testing.T) {
 	key := exchangeKey(t)
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		plaintext := rapid.SliceOfN(rapid.Byte(), 1, 4096).Draw(t, "plaintext")
 		sealed, err := ceremony.SealToNode(key.PublicKey().Bytes(), shareInfo, plaintext)
 		if err != nil {

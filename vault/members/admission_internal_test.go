@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 )
@@ -47,7 +48,7 @@ func TestJoinTokenIsStable(t *testing.T) {
 }
 
 func TestJoinTokenRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		want := someToken()
 		want.Cluster = rapid.StringN(1, 20, -1).Draw(t, "cluster")
 		want.Node = fsm.NodeID(rapid.StringMatching(`[a-z][a-z0-9-]{0,20}`).Draw(t, "node"))

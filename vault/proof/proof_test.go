@@ -18,6 +18,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/proof"
@@ -483,7 +484,7 @@ func TestStretch(t *testing.T) {
 	for i, r := range b.records {
 		leaves[i] = tlog.RecordHash(r)
 	}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		size := rapid.Uint64Range(0, 70).Draw(rt, "size")
 		to := rapid.Uint64Range(0, size).Draw(rt, "to")
 		from := rapid.Uint64Range(0, to).Draw(rt, "from")

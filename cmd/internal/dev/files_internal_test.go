@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 )
 
@@ -87,7 +88,7 @@ func TestAnEmptyPathStaysEmpty(t *testing.T) {
 }
 
 func TestQuoteIsReadByAShell(t *testing.T) {
-	rapid.Check(t, func(r *rapid.T) {
+	property.Check(t, func(r *rapid.T) {
 		var words []string
 		script := "printf '%s\\0'"
 		for _, w := range rapid.SliceOfN(rapid.StringOf(rapid.RuneFrom([]rune("a '\"\\$`\n!*;&|<>(){}~#=%-é"))), 20, 20).Draw(r, "words") {
