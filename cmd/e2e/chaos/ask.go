@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -29,15 +30,32 @@ func unary(conn *grpc.ClientConn) (asker, func()) {
 // item finds no lease.
 const batchItems = 2
 
-func batched(conn *grpc.ClientConn) (asker, func()) {
+func batched(conn *grpc.ClientConn) (asker, func()) { return batchedAfter(conn, nil), func() {} }
+
+// leadKeys are HMAC keys with durable records, which nobody restricts.
+var leadKeys = []string{"chaos/lead/1", "chaos/lead/2", "chaos/lead/3", "chaos/lead/4", "chaos/lead/5", "chaos/lead/6"}
+
+// held aims a pause at the check that a batch's items share. A node first computes all items, and then records and checks them key by
+// key. The signatures come last, so they are finished and unchecked while the node waits for the disk once for each lead key. That is
+// most of the request's time.
+func held(conn *grpc.ClientConn) (asker, func()) { return batchedAfter(conn, leadKeys), func() {} }
+
+// batchedAfter asks for signatures in a batch that begins with MACs of some keys.
+func batchedAfter(conn *grpc.ClientConn, macKeys []string) asker {
 	return func(ctx context.Context, id string, request *vaultpb.SignRequest) (*vaultpb.SignReply, error) {
 		batch := &vaultpb.BatchRequest{}
-		for range batchItems {
-			batch.Items = append(batch.Items, vaultpb.NewItem(request))
+		add := func(request proto.Message) {
+			for range batchItems {
+				batch.Items = append(batch.Items, vaultpb.NewItem(request))
+			}
 		}
+		for _, key := range macKeys {
+			add(&vaultpb.MacRequest{Name: key, Data: request.GetData()})
+		}
+		add(request)
 		reply, err := vaultpb.NewCryptoClient(conn).Batch(client.WithRequestID(ctx, id), batch)
 		return anySignature(reply, err)
-	}, func() {}
+	}
 }
 
 // streamed keeps its stream for as long as it lasts, so most restrictions come after it was opened.
@@ -71,7 +89,7 @@ func streamed(conn *grpc.ClientConn) (asker, func()) {
 
 func anySignature(reply *vaultpb.BatchReply, err error) (*vaultpb.SignReply, error) {
 	for _, item := range reply.GetItems() {
-		if err = item.Err(); err == nil {
+		if err = item.Err(); err == nil && item.GetSign() != nil {
 			return item.GetSign(), nil
 		}
 	}

@@ -1,21 +1,24 @@
 package main
 
 import (
-	"os/exec"
-	"path/filepath"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // TestCampaign runs a short one: everything in it is real, only shorter. It must find nothing, and must have looked.
 func TestCampaign(t *testing.T) {
-	dir := t.TempDir()
-	binary := filepath.Join(dir, "conclave")
-	if out, err := exec.Command("go", "build", "-o", binary, "github.com/conclave-vault/conclave/cmd/conclave").CombinedOutput(); err != nil {
-		t.Fatalf("building the program: %v\n%s", err, out)
+	binary, err := harness.Program(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
-	s := settings{binary: binary, dir: filepath.Join(dir, "run"), nodes: 3, length: 12 * time.Second, faults: 3, calm: 20, seed: 1}
+	s := settings{binary: binary, dir: t.TempDir(), nodes: 3, length: 12 * time.Second, faults: 3, calm: 20, seed: seed.Of(t)}
+	s.untilViolation = true // which must not stop a correct program
 	r := run(t.Context(), s)
 	var out strings.Builder
 	r.print(&out)
@@ -98,11 +101,32 @@ func TestLeast(t *testing.T) {
 
 // TestAFailureIsShown: what was found is printed, and the last two lines say how much.
 func TestAFailureIsShown(t *testing.T) {
-	r := &result{h: newHistory(), violations: []string{"m1 signed"}, lost: []string{"a", "b"}}
+	r := &result{h: newHistory(), seed: 7, violations: []string{"m1 signed"}, lost: []string{"a", "b"}}
 	var out strings.Builder
 	r.print(&out)
 	if !r.failed() || !strings.HasSuffix(out.String(), "\nviolations: 1\nacknowledged writes lost: 2\n") || !strings.Contains(out.String(), "violation: m1 signed\n") {
 		t.Error(out.String())
+	}
+	if !strings.Contains(out.String(), " -seed 7\n") {
+		t.Errorf("the seed is missing: %s", &out)
+	}
+}
+
+// TestEqualSeedsGiveEqualFaults, however often each fault draws.
+func TestEqualSeedsGiveEqualFaults(t *testing.T) {
+	dealt := func(from uint64, draws int) (all []string) {
+		for one, dice := range deal(from, deck) {
+			if all = append(all, fmt.Sprint(one.name, dice.Uint64())); len(all) == 100 {
+				break
+			}
+			for range draws {
+				dice.Uint64()
+			}
+		}
+		return all
+	}
+	if first := dealt(1, 0); !slices.Equal(first, dealt(1, 3)) || slices.Equal(first, dealt(2, 0)) {
+		t.Errorf("the seed alone does not decide these faults: %q", first)
 	}
 }
 
@@ -143,6 +167,7 @@ func TestSettings(t *testing.T) {
 		"no program": func(s *settings) { s.binary = "" }, "no folder": func(s *settings) { s.dir = "" }, "two nodes": func(s *settings) { s.nodes = 2 },
 		"too many nodes": func(s *settings) { s.nodes = 8 }, "a negative length": func(s *settings) { s.length = -1 },
 		"a negative number": func(s *settings) { s.faults = -1 }, "no such fault": func(s *settings) { s.only = "rain" },
+		"an early end in containers": func(s *settings) { s.containers, s.untilViolation = "r", true },
 	} {
 		s := good
 		if change(&s); s.validate() == nil {

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -115,7 +114,7 @@ func (c *cluster) configure(count int) error {
 	for i := range count {
 		id := fmt.Sprintf("m%d", i+1)
 		n := &node{id: id, api: addrs[3*i], cluster: addrs[3*i+1], dir: filepath.Join(c.dir, id)}
-		n.machine = &process{node: n, binary: c.binary, env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir}}
+		n.machine = &process{node: n, binary: c.binary, shell: harness.Shell{Env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir}}}
 		c.nodes = append(c.nodes, n)
 	}
 	for i, n := range c.nodes {
@@ -154,21 +153,14 @@ func (c *cluster) tokenFile(n *node) string { return filepath.Join(c.secrets, n.
 
 // run calls the program as the administrator, at the given node or, if that is nil, wherever the environment says.
 func (c *cluster) run(ctx context.Context, at *node, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, c.binary, args...)
+	shell := harness.Shell{Limit: time.Minute}
 	for name, value := range c.env {
 		if name == "CONCLAVE_ADDR" && at != nil {
 			value = at.api
 		}
-		cmd.Env = append(cmd.Env, name+"="+value)
+		shell.Env = append(shell.Env, name+"="+value)
 	}
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("conclave %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(errs.String()))
-	}
-	return out.String(), nil
+	return shell.Output(ctx, c.binary, args...)
 }
 
 var exportLine = regexp.MustCompile(`^export ([A-Z_]+)='([^']*)'$`)
@@ -192,7 +184,7 @@ func (c *cluster) found(ctx context.Context) error {
 
 // voting waits until so many nodes vote.
 func (c *cluster) voting(ctx context.Context, count int) error {
-	return poll(ctx, time.Minute, fmt.Sprintf("%d voters", count), func(ctx context.Context) error {
+	return harness.Poll(ctx, time.Minute, fmt.Sprintf("%d voters", count), func(ctx context.Context) error {
 		out, err := c.run(ctx, c.nodes[0], "node", "list", "-o", "json", "--timeout", "5s")
 		if n := strings.Count(out, `"voter":true`); err == nil && n != count {
 			err = fmt.Errorf("%d nodes vote", n)
@@ -250,7 +242,7 @@ func (c *cluster) genesis(ctx context.Context) error {
 // unseal has as many custodians as it takes give their shares, through any node.
 func (c *cluster) unseal(ctx context.Context) error {
 	for _, name := range custodians[:threshold] {
-		err := poll(ctx, time.Minute, "a share is accepted", func(ctx context.Context) error {
+		err := harness.Poll(ctx, time.Minute, "a share is accepted", func(ctx context.Context) error {
 			_, err := c.run(ctx, nil, "ceremony", "unseal", "--identity", c.identity(name))
 			return err
 		})
@@ -284,7 +276,7 @@ func (c *cluster) serving(ctx context.Context, within time.Duration) error {
 		return err
 	}
 	defer api.Close()
-	return poll(ctx, within, "every node serves", func(ctx context.Context) error {
+	return harness.Poll(ctx, within, "every node serves", func(ctx context.Context) error {
 		s, err := api.Status(ctx, &vaultpb.StatusRequest{})
 		if err != nil {
 			return err
@@ -305,7 +297,7 @@ func (c *cluster) leader(ctx context.Context) (leader *node, err error) {
 		return nil, err
 	}
 	defer api.Close()
-	return leader, poll(ctx, 20*time.Second, "a leader", func(ctx context.Context) error {
+	return leader, harness.Poll(ctx, 20*time.Second, "a leader", func(ctx context.Context) error {
 		s, err := api.Status(ctx, &vaultpb.StatusRequest{})
 		if err != nil {
 			return err

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -9,11 +8,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 )
 
@@ -22,8 +21,8 @@ const engineTime = 5 * time.Minute
 
 // boxes is the compose cluster of a campaign, with names, ports and a network of its own.
 type boxes struct {
-	repository, home, project string
-	env                       []string
+	home, project string
+	shell         harness.Shell // in the repository
 }
 
 // formContainers brings the compose cluster up, with a genesis, and unseals it.
@@ -69,11 +68,12 @@ func newBoxes(repository, dir string, addrs []string) (*boxes, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &boxes{repository: repository, home: filepath.Join(dir, "home"), project: "conclave-chaos-" + hex.EncodeToString(id[:])}
-	b.env = append(os.Environ(), "CONCLAVE_HOME="+b.home, "COMPOSE_PROJECT_NAME="+b.project, "CONCLAVE_IMAGE="+b.image(), "CONCLAVE_WAN="+wan)
+	b := &boxes{home: filepath.Join(dir, "home"), project: "conclave-chaos-" + hex.EncodeToString(id[:])}
+	b.shell = harness.Shell{Dir: repository, Limit: engineTime}.With(
+		"CONCLAVE_HOME="+b.home, "COMPOSE_PROJECT_NAME="+b.project, "CONCLAVE_IMAGE="+b.image(), "CONCLAVE_WAN="+wan)
 	for i, addr := range addrs {
 		_, port, _ := net.SplitHostPort(addr)
-		b.env = append(b.env, fmt.Sprintf("CONCLAVE_PORT_N%d=%s", i+1, port))
+		b.shell = b.shell.With(fmt.Sprintf("CONCLAVE_PORT_N%d=%s", i+1, port))
 	}
 	return b, nil
 }
@@ -108,16 +108,8 @@ func freeNetwork() (string, error) {
 
 // call runs a program and returns what it printed.
 func (b *boxes) call(ctx context.Context, name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, engineTime)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.Env = b.repository, b.env
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(errs.String()))
-	}
-	return strings.TrimSpace(out.String()), nil
+	out, err := b.shell.Output(ctx, name, args...)
+	return strings.TrimSpace(out), err
 }
 
 func (b *boxes) compose(ctx context.Context, args ...string) error {
@@ -212,6 +204,9 @@ func (n *container) collect(ctx context.Context) error {
 		return err
 	}
 	_, err := n.boxes.call(ctx, "docker", "cp", n.name+":/var/lib/conclave/"+n.id+"/usage", data)
-	said, e := exec.CommandContext(ctx, "docker", "logs", n.name).CombinedOutput()
-	return errors.Join(err, e, os.WriteFile(n.log(), said, 0o600))
+	said, e := n.boxes.shell.Run(ctx, "docker", "logs", n.name)
+	if e == nil && said.Code != 0 {
+		e = fmt.Errorf("docker logs %s: %s", n.name, said.Stderr)
+	}
+	return errors.Join(err, e, os.WriteFile(n.log(), []byte(said.Stdout+said.Stderr), 0o600))
 }

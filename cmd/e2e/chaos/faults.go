@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -27,8 +31,7 @@ type faults struct {
 	l    *load
 	api  *client.Client            // of all nodes
 	past map[string]*client.Client // of all but the named one: what is measured is not how long a client waits for a dead node
-	dice *rand.Rand
-	deck []fault
+	dice *rand.Rand                // of the fault that is being played
 }
 
 // fault is one kind of harm. Its name is what the drill's latency is filed under.
@@ -88,37 +91,37 @@ func onFollower(do func(*faults, context.Context, string, *node) error) func(*fa
 		if err != nil {
 			return err
 		}
-		n := leader
-		for n == leader {
-			n = f.anyNode()
-		}
-		return do(f, ctx, name, n)
+		followers := slices.DeleteFunc(slices.Clone(f.c.nodes), func(n *node) bool { return n == leader })
+		return do(f, ctx, name, followers[f.dice.IntN(len(followers))])
 	}
 }
 
 func (f *faults) anyNode() *node { return f.c.nodes[f.dice.IntN(len(f.c.nodes))] }
 
-// campaign plays shuffled decks until the time is over and enough has happened, whichever comes last.
-func (f *faults) campaign(ctx context.Context, length time.Duration, least amount) error {
-	var hand []fault
-	for end, done := time.Now().Add(length), 0; ; done++ {
+// campaign plays shuffled decks until the time is over and enough has happened, whichever comes last. With -until-violation it returns
+// errEvidence after the first fault that showed one.
+func (f *faults) campaign(ctx context.Context, s settings) error {
+	end, done := time.Now().Add(s.length), 0
+	for next, dice := range deal(s.seed, s.deck()) {
 		if time.Now().After(end) {
-			if on, err := f.goesOn(least, end); !on {
+			if on, err := f.goesOn(s.least(), end); !on {
 				return err
 			}
 		}
-		if len(hand) == 0 {
-			hand = f.shuffled()
-		}
-		next := hand[0]
-		hand = hand[1:]
+		f.dice, done = dice, done+1
 		if err := f.play(ctx, next); err != nil {
-			return fmt.Errorf("%s (fault %d): %w", next.name, done+1, err)
+			return fmt.Errorf("%s (fault %d): %w", next.name, done, err)
+		}
+		if s.untilViolation {
+			if err := f.seekEvidence(ctx); err != nil {
+				return err
+			}
 		}
 		if !pause(ctx, 200*time.Millisecond+upTo(f.dice, 300*time.Millisecond)) {
-			return ctx.Err()
+			break
 		}
 	}
+	return ctx.Err()
 }
 
 func (f *faults) play(ctx context.Context, one fault) error {
@@ -130,15 +133,23 @@ func (f *faults) play(ctx context.Context, one fault) error {
 	return errors.Join(err, f.c.serving(ctx, recoverTime))
 }
 
-func (f *faults) shuffled() []fault {
-	var all []fault
-	for _, one := range f.deck {
-		for range one.often {
-			all = append(all, one)
+// deal yields the faults of shuffled decks without end. Each has its own dice for its victim and its times, so what the cluster does in
+// one fault does not change the next.
+func deal(from uint64, deck []fault) iter.Seq2[fault, *rand.Rand] {
+	return func(yield func(fault, *rand.Rand) bool) {
+		var all []fault
+		for _, one := range deck {
+			all = append(all, slices.Repeat([]fault{one}, one.often)...)
+		}
+		for dice := seed.Stream(from, "faults"); ; {
+			dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+			for _, one := range all {
+				if !yield(one, seed.Stream(dice.Uint64(), one.name)) {
+					return
+				}
+			}
 		}
 	}
-	f.dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	return all
 }
 
 // suspension is the drill's, on its way.
@@ -234,7 +245,8 @@ func (f *faults) pause(ctx context.Context, name string, n *node) error {
 	})
 }
 
-// pauseAtWork stops a node while it signs with the slow key, and lets it go on when the key's suspension is acknowledged.
+// pauseAtWork stops a node while it signs with the slow key and holds a batch's signatures of the drill key. The node continues when the
+// suspension of both keys is acknowledged.
 func (f *faults) pauseAtWork(ctx context.Context, name string, n *node) error {
 	enough, wait := f.l.burst(n)
 	defer wait()
@@ -305,7 +317,7 @@ func (f *faults) revive(ctx context.Context, n *node) error {
 
 // back waits until a node that was started serves, and has custodians unseal it.
 func (f *faults) back(ctx context.Context, n *node) error {
-	return poll(ctx, recoverTime, n.id+" is back", func(ctx context.Context) error {
+	return harness.Poll(ctx, recoverTime, n.id+" is back", func(ctx context.Context) error {
 		// A share that came too early is asked for again: the node may not have been up.
 		return errors.Join(f.c.unseal(ctx), f.c.serving(ctx, 3*time.Second))
 	})

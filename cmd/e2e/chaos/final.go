@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -84,7 +85,7 @@ func (c *cluster) equalDigests(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
-	return poll(ctx, 20*time.Second, "equal digests at an equal index", func(ctx context.Context) error {
+	return harness.Poll(ctx, 20*time.Second, "equal digests at an equal index", func(ctx context.Context) error {
 		s, err := api.Status(ctx, &vaultpb.StatusRequest{})
 		if err != nil {
 			return err

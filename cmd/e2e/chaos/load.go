@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -45,7 +46,7 @@ var officerKeys = []string{"chaos/officer/1", "chaos/officer/2", "chaos/officer/
 const durableClass = "chaos-durable"
 
 func durable(key string) bool {
-	return key == drill || key == slow || slices.Contains(officerKeys, key)
+	return key == drill || key == slow || slices.Contains(officerKeys, key) || slices.Contains(leadKeys, key)
 }
 
 // createClass makes it.
@@ -67,7 +68,7 @@ type load struct {
 	c       *cluster
 	h       *history
 	seed    uint64
-	bursts  map[string][]*grpc.ClientConn // by node, one for each of the ways to ask
+	bursts  map[string][]*grpc.ClientConn // by node: one for each of the ways to ask, and a last one for held batches
 	stop    chan struct{}
 	running sync.WaitGroup
 	clients []interface{ Close() error }
@@ -188,7 +189,8 @@ func (l *load) signer(n *node, conn *grpc.ClientConn, by way, key, subject strin
 	}
 }
 
-// burst keeps a node busy with the slow key. It returns a function that begins no more requests, and one that waits for the last.
+// burst keeps a node busy with the slow key and with held batches.
+// It returns a function that begins no more requests, and one that waits for the last.
 func (l *load) burst(n *node) (enough, wait func()) {
 	var signing sync.WaitGroup
 	over := make(chan struct{})
@@ -205,6 +207,7 @@ func (l *load) burst(n *node) (enough, wait func()) {
 	for i, by := range ways {
 		signing.Go(func() { l.signer(n, l.bursts[n.id][i], by, slow, slow, 0, done) })
 	}
+	signing.Go(func() { l.signer(n, l.bursts[n.id][len(ways)], held, drill, drill, 0, done) })
 	return sync.OnceFunc(func() { close(over) }), signing.Wait
 }
 
@@ -227,6 +230,8 @@ func (l *load) signers() error {
 		for i, by := range ways {
 			start(by, drill, 35*time.Millisecond)
 			start(by, officerKeys[i], 30*time.Millisecond)
+		}
+		for range len(ways) + 1 {
 			own, err := single(n, pair)
 			if err != nil {
 				return err
@@ -278,7 +283,7 @@ func (l *load) officer(i int, key string) error {
 	if err != nil {
 		return err
 	}
-	dice := rand.New(rand.NewPCG(l.seed, uint64(i)))
+	dice := seed.Stream(l.seed, key)
 	l.running.Go(func() {
 		for l.rest(200*time.Millisecond + upTo(dice, 600*time.Millisecond)) {
 			_, lift, err := l.suspend(api, key, "")
@@ -395,7 +400,7 @@ func (l *load) roles() error {
 	}
 	l.running.Go(func() {
 		for i := 0; l.rest(time.Second); i++ {
-			if err := l.role(api, fmt.Sprintf("user-%05d", i)); err != nil {
+			if err := l.role(api, i); err != nil {
 				l.fail(err)
 				return
 			}
@@ -404,7 +409,8 @@ func (l *load) roles() error {
 	return nil
 }
 
-func (l *load) role(api *client.Client, name string) error {
+func (l *load) role(api *client.Client, turn int) error {
+	name := fmt.Sprintf("user-%05d", turn)
 	key := "chaos/user/" + name
 	if err := l.create(api, key, "ed25519", &vaultpb.Label{Name: "users", Value: name}); err != nil {
 		return err
@@ -423,13 +429,13 @@ func (l *load) role(api *client.Client, name string) error {
 			return false
 		}
 	}
-	for _, n := range l.c.nodes {
+	for i, n := range l.c.nodes {
 		conn, err := single(n, pair)
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
-		by := ways[l.asked.Load()%uint64(len(ways))]
+		by := ways[(turn+i)%len(ways)]
 		signing.Go(func() { l.signer(n, conn, by, key, "role "+name, 25*time.Millisecond, done) })
 	}
 	defer signing.Wait()

@@ -15,7 +15,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/signal"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
@@ -34,7 +34,9 @@ type settings struct {
 	length time.Duration // of the faults; forming and the final look come on top
 	faults int           // at least so many; it goes on until then, and until there was enough to look at
 	calm   int           // suspensions that are measured before the first fault, with and without load
-	seed   uint64
+	seed   uint64        // see package seed
+	// untilViolation ends the faults at the first violation, so that length is only an upper bound.
+	untilViolation bool
 	// containers, instead of processes: the compose cluster of the repository in this folder; three nodes.
 	containers string
 	only       string // names of faults, comma separated; empty: all
@@ -59,6 +61,8 @@ func (s settings) validate() error {
 		return errors.New("give -binary or -containers, and -dir")
 	case s.containers != "" && s.nodes != 3:
 		return fmt.Errorf("-nodes %d; in containers there are 3", s.nodes)
+	case s.containers != "" && s.untilViolation:
+		return errors.New("-until-violation reads the logs of running nodes, and cannot read those in containers")
 	case s.nodes < 3 || s.nodes > 7:
 		return fmt.Errorf("-nodes %d; 3 to 7 are", s.nodes)
 	case s.length < 0 || s.faults < 0 || s.calm < 0:
@@ -79,11 +83,13 @@ func main() {
 	flag.IntVar(&s.calm, "calm", 200, "suspensions measured before the first fault")
 	flag.StringVar(&s.containers, "containers", "", "run in containers: the repository's `folder`, with docker-compose.yml and scripts/compose.sh")
 	flag.StringVar(&s.only, "only", "", "faults to play, comma separated, by the names that the report shows; empty: all")
-	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "of the order and the times of faults")
+	flag.BoolVar(&s.untilViolation, "until-violation", false, "stop at the first violation; -length is then only an upper bound")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := s.validate(); err != nil {
+	var err error
+	s.seed, err = seed.Value()
+	if err := errors.Join(err, s.validate()); err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		os.Exit(2)
 	}
@@ -97,7 +103,7 @@ func main() {
 
 // run forms a cluster, harms it, and judges.
 func run(ctx context.Context, s settings) *result {
-	r := &result{h: newHistory()}
+	r := &result{h: newHistory(), seed: s.seed}
 	c, err := s.form(ctx)
 	if err != nil {
 		r.err = fmt.Errorf("forming the cluster: %w", err)
@@ -105,6 +111,10 @@ func run(ctx context.Context, s settings) *result {
 	}
 	l := newLoad(c, r.h, s.seed)
 	err = attack(ctx, s, c, r.h, l)
+	early := errors.Is(err, errEvidence)
+	if early {
+		err = nil
+	}
 	err = errors.Join(err, c.heal(), l.end())
 	var life lives
 	if e := c.serving(ctx, recoverTime); e != nil {
@@ -120,6 +130,9 @@ func run(ctx context.Context, s settings) *result {
 	r.states, r.snapshots = len(l.states), c.snapshots()
 	r.err = errors.Join(err, c.close())
 	r.judge(c, life)
+	if early && len(r.violations) == 0 {
+		r.err = errors.Join(r.err, errEvidence)
+	}
 	return r
 }
 
@@ -128,11 +141,16 @@ func (r *result) judge(c *cluster, life lives) {
 	if life != nil {
 		r.logged = c.lookAtLogs(r.h, life)
 	}
-	r.order = judge(r.h.uses, r.h.restrictions, r.h.pauses)
-	r.owed = owe(r.h.uses, r.h.restrictions, r.h.pauses)
 	broken, err := c.broke()
 	r.err = errors.Join(r.err, err)
-	r.violations = slices.Concat(r.order.violations, r.owed.violations(), r.h.stale, r.logged.violations, broken, r.violations)
+	r.violations = slices.Concat(r.judgeHistory(), broken, r.violations)
+}
+
+// judgeHistory returns the violations in the history and in the usage logs. Those are judged first, because they date the uses.
+func (r *result) judgeHistory() []string {
+	r.order = judge(r.h.uses, r.h.restrictions, r.h.pauses)
+	r.owed = owe(r.h.uses, r.h.restrictions, r.h.pauses)
+	return slices.Concat(r.order.violations, r.owed.violations(), r.h.stale, r.logged.violations)
 }
 
 func (s settings) form(ctx context.Context) (*cluster, error) {
@@ -156,10 +174,15 @@ func attack(ctx context.Context, s settings, c *cluster, h *history, l *load) er
 			return err
 		}
 	}
+	for _, key := range leadKeys {
+		if err := l.create(api, key, "hmac-sha256"); err != nil {
+			return err
+		}
+	}
 	if err := l.create(api, slow, "rsa-3072"); err != nil {
 		return err
 	}
-	f := &faults{deck: s.deck(), c: c, h: h, l: l, api: api, past: map[string]*client.Client{}, dice: rand.New(rand.NewPCG(s.seed, 0))}
+	f := &faults{c: c, h: h, l: l, api: api, past: map[string]*client.Client{}}
 	for i, n := range c.nodes {
 		if f.past[n.id], err = l.api(c.addresses(i + 1)[:len(c.nodes)-1]...); err != nil {
 			return err
@@ -174,7 +197,7 @@ func attack(ctx context.Context, s settings, c *cluster, h *history, l *load) er
 	if err := f.calm(ctx, s.calm/4, func(h *history, d time.Duration) { h.loaded = append(h.loaded, d) }); err != nil {
 		return err
 	}
-	return f.campaign(ctx, s.length, s.least())
+	return f.campaign(ctx, s)
 }
 
 func startClients(l *load) error {

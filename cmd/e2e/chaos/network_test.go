@@ -9,6 +9,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // echoes listens and answers every line with itself.
@@ -161,7 +163,7 @@ func TestACallerIsKnownByItsProcess(t *testing.T) {
 	}
 	self.pid.Store(int64(os.Getpid()))
 	// The kernel's table may skip a row while other sockets come and go.
-	if err := poll(t.Context(), patience, "the caller is known", func(context.Context) error {
+	if err := harness.Poll(t.Context(), patience, "the caller is known", func(context.Context) error {
 		if id, _ := c.callerOf(conn); id != "self" {
 			return fmt.Errorf("it is %q", id)
 		}

@@ -12,6 +12,7 @@ import (
 // result is what a campaign found.
 type result struct {
 	h          *history
+	seed       uint64
 	order      verdict
 	owed       owed
 	logged     logged
@@ -31,6 +32,9 @@ func (r *result) print(out io.Writer) {
 	w.list("lost", r.lost)
 	if r.err != nil {
 		w.line("the campaign did not end well: %v", r.err)
+	}
+	if r.failed() {
+		w.line("the seed was %d; repeat these faults with the same flags and -seed %d", r.seed, r.seed)
 	}
 	r.counts(w)
 	r.latencies(w)

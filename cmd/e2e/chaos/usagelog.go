@@ -182,7 +182,7 @@ func (v *logged) index(logs map[string][]record, l lives) map[string]*record {
 			} else {
 				v.allowed(node, "its record", r, r.Index, l)
 			}
-			if r.RequestID != "" {
+			if r.RequestID != "" && !slices.Contains(leadKeys, r.Key) { // a held batch has their records beside that of its signatures
 				of[node+" "+r.RequestID] = r
 			}
 		}
@@ -207,14 +207,19 @@ func killedAfter(kills []kill, u use) bool {
 	return slices.ContainsFunc(kills, func(k kill) bool { return k.node == u.node && u.start <= k.gone && k.at-u.end < flushed })
 }
 
-// lookAtLogs reads all usage logs and judges them; skew as for judgeLogs. The nodes have ended.
-func (c *cluster) lookAtLogs(h *history, l lives) (v logged) {
-	logs := map[string][]record{}
-	var broken []string
+// usageLogs reads the usage logs of all nodes.
+func (c *cluster) usageLogs() (logs map[string][]record, broken []string) {
+	logs = map[string][]record{}
 	for _, n := range c.nodes {
 		records, bad := readLogs(n)
 		logs[n.id], broken = records, append(broken, bad...)
 	}
+	return logs, broken
+}
+
+// lookAtLogs reads all usage logs and judges them; skew as for judgeLogs. The nodes have ended.
+func (c *cluster) lookAtLogs(h *history, l lives) (v logged) {
+	logs, broken := c.usageLogs()
 	v = judgeLogs(logs, h.uses, h.kills, l, durable, h.began, h.skew())
 	v.violations = append(broken, v.violations...)
 	return v
