@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -77,12 +78,12 @@ func startAgent(t *testing.T, who caller, flags ...string) *grpc.ClientConn {
 	socket := filepath.Join(t.TempDir(), "s")
 	cmd := exec.Command(program, append([]string{"agent", "--socket", socket}, flags...)...)
 	cmd.Dir, cmd.Env = who.dir, who.environ()
-	agent, err := spawn("conclave agent", cmd)
+	agent, err := harness.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := agent.stop(stopTime); err != nil {
+		if _, err := agent.Stop(stopTime); err != nil {
 			t.Error(err)
 		}
 	})

@@ -80,7 +80,7 @@ func TestArchive(t *testing.T) {
 		}
 		return nil
 	})
-	kill9(c.servers[n.id]) // it goes on from a file that has only its link, and while it is sealed
+	c.servers[n.id].Kill() // it goes on from a file that has only its link, and while it is sealed
 	c.start(t, n)
 	c.back(t)
 	c.admin.ok(t, book.Args("log-key", "n1.yaml", n.config())...)

@@ -38,6 +38,7 @@ func BenchmarkWrite(b *testing.B) {
 
 // TestBenchCluster: every figure came from somewhere, and no process and no file is left.
 func TestBenchCluster(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	var r bench.ClusterReport
 	caller{env: map[string]string{"TMPDIR": dir}}.document(t, &r, "bench", "cluster", "--time", "50ms", "--connections", "2",

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -10,16 +9,16 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // commandTime bounds one call of the program.
-const commandTime = 90 * time.Second
+const commandTime = harness.Patience
 
 // transcript collects what the program said, to be searched for secrets.
 type transcript struct {
@@ -87,6 +86,10 @@ func (c caller) environ() []string {
 	return all
 }
 
+func (c caller) shell() harness.Shell {
+	return harness.Shell{Dir: c.dir, Env: c.environ(), Stdin: c.stdin}
+}
+
 func (c caller) run(t testing.TB, args ...string) outcome {
 	t.Helper()
 	// Not the test's context: that has ended when the clean-up checks the cluster.
@@ -97,16 +100,11 @@ func (c caller) run(t testing.TB, args ...string) outcome {
 
 func (c caller) runIn(ctx context.Context, t testing.TB, args ...string) outcome {
 	t.Helper()
-	cmd := exec.CommandContext(ctx, cmp.Or(c.program, program), args...)
-	cmd.Env, cmd.Dir, cmd.Stdin = c.environ(), c.dir, bytes.NewReader(c.stdin)
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		t.Fatalf("conclave %s: %v", strings.Join(args, " "), err)
+	r, err := c.shell().Run(ctx, cmp.Or(c.program, program), args...)
+	if err != nil && ctx.Err() == nil { // a command that ctx stopped has the exit code -1
+		t.Fatal(err)
 	}
-	o := outcome{args: args, code: cmd.ProcessState.ExitCode(), out: out.String(), errors: errs.String(), secret: c.secret}
+	o := outcome{args: args, code: r.Code, out: r.Stdout, errors: r.Stderr, secret: c.secret}
 	if strings.Contains(o.errors, "panic:") || strings.Contains(o.errors, "DATA RACE") {
 		t.Errorf("conclave %s broke:\n%s", strings.Join(args, " "), o.errors)
 	}

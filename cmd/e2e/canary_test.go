@@ -55,7 +55,9 @@ func aligned(enc *base64.Encoding, secret []byte, offset int) []byte {
 
 // found returns the first canary in b and its form.
 func found(b []byte, canaries []canary) string {
+	used := len(bytes.TrimRight(b, "\x00")) // most of a preallocated file is zeros
 	for _, c := range canaries {
+		b := b[:min(len(b), used+len(c.secret))] // a secret may end in zeros itself
 		for form, pattern := range c.forms() {
 			if bytes.Contains(b, pattern) {
 				return c.name + " (" + form + ")"

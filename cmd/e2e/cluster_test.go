@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
@@ -130,19 +130,13 @@ func (c *cluster) sdk(t testing.TB, who caller, addrs ...string) *client.Client 
 func (m *member) data() string { return filepath.Join(m.dir, "data") }
 
 // pid of the node's process now.
-func (m *member) pid() (int, error) {
-	b, err := os.ReadFile(filepath.Join(m.dir, "pid"))
-	if err != nil {
-		return 0, err
-	}
-	return strconv.Atoi(strings.TrimSpace(string(b)))
-}
+func (m *member) pid() (int, error) { return harness.ReadPid(m.dir) }
 
 func (m *member) signal(t testing.TB, s syscall.Signal) {
 	t.Helper()
 	pid, err := m.pid()
 	if err == nil {
-		err = send(pid, m.dir, s)
+		err = harness.Send(pid, m.dir, s)
 	}
 	if err != nil {
 		t.Fatalf("%s: %v", m.id, err)
@@ -154,46 +148,15 @@ func (m *member) pause(t testing.TB) (resume func()) {
 	t.Helper()
 	pid, err := m.pid()
 	if err == nil {
-		err = send(pid, m.dir, syscall.SIGSTOP)
+		err = harness.Send(pid, m.dir, syscall.SIGSTOP)
 	}
 	if err != nil {
 		t.Fatalf("%s: %v", m.id, err)
 	}
-	eventually(t, 30*time.Second, m.id+" is stopped", func() error { return stopped(pid) })
-	resume = func() { _ = send(pid, m.dir, syscall.SIGCONT) } // harmless where it goes on already
+	eventually(t, 30*time.Second, m.id+" is stopped", func() error { return harness.Paused(pid) })
+	resume = func() { _ = harness.Send(pid, m.dir, syscall.SIGCONT) } // harmless where it goes on already
 	t.Cleanup(resume)
 	return resume
-}
-
-// stopped says whether the kernel has stopped a process: the signal is taken by one thread, and if that one waits for the disk the
-// others go on until it is done.
-func stopped(pid int) error {
-	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-	if err != nil {
-		return err
-	}
-	halted := 0
-	for _, path := range tasks {
-		b, err := os.ReadFile(path)
-		if errors.Is(err, os.ErrNotExist) {
-			continue // the thread has ended
-		}
-		if err != nil {
-			return err
-		}
-		_, state, _ := strings.Cut(string(b), ") ") // the name may hold anything but ends here
-		switch state[:min(1, len(state))] {
-		case "T":
-			halted++
-		case "D": // stops before it runs again
-		default:
-			return fmt.Errorf("%s: state %.1q", path, state)
-		}
-	}
-	if halted == 0 {
-		return fmt.Errorf("no thread of %d is stopped", len(tasks))
-	}
-	return nil
 }
 
 // serving waits until every node but a witness is unsealed and may serve.

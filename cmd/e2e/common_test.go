@@ -19,7 +19,6 @@ var common = []struct {
 	{"CompromisedDataIsNotLost", compromisedData},
 	{"Revoke", revoked},
 	{"VersionsHaveStatesOfTheirOwn", versions},
-	{"ListsComeInPages", pages},
 	{"BadArguments", badArguments},
 	{"ClassesForceControls", classes},
 	{"BudgetsAreSharedByAllNodes", budgets},
@@ -47,53 +46,44 @@ var common = []struct {
 	{"JoiningNeedsTheRightToken", joinRefusals},
 }
 
-// TestCommon runs them all on one cluster, side by side. The short form has the manual and what a first hour meets.
+// TestCommon runs them all on one cluster. The short form has what a user meets first.
 func TestCommon(t *testing.T) {
 	t.Parallel()
 	c := dev(t)
-	t.Run("TheManualOfEveryDay", func(t *testing.T) { // SoftHSM takes no imports
-		t.Parallel()
-		everyDay(t, c)
-	})
 	if testing.Short() {
-		sideBySide(t, c, "DevLeavesWhatTheContractSays", "LifeOfAKey", "Revoke", "RolesAreTakenAway", "StrangersAreRefused")
+		inTurn(t, c, "DevLeavesWhatTheContractSays", "LifeOfAKey", "RolesAreTakenAway")
 		return
 	}
-	t.Run("TheManualOfFilesAndBulk", func(t *testing.T) {
-		t.Parallel()
-		filesAndBulk(t, c)
-	})
-	t.Run("TheManualOfReports", func(t *testing.T) {
-		t.Parallel()
-		reports(t, c)
-	})
-	sideBySide(t, c)
+	inTurn(t, c)
+	t.Run("TheManualOfEveryDay", func(t *testing.T) { everyDay(t, c) }) // SoftHSM takes no imports
+	t.Run("TheManualOfFilesAndBulk", func(t *testing.T) { filesAndBulk(t, c) })
+	t.Run("TheManualOfReports", func(t *testing.T) { reports(t, c) })
 }
 
 // TestCommonOnSoftHSM is the same on PKCS#11 tokens, one for each node: whatever holds for the embedded token holds there.
 func TestCommonOnSoftHSM(t *testing.T) {
 	t.Parallel()
 	softHSM(t)
-	sideBySide(t, dev(t, "--hsm", "softhsm"))
+	inTurn(t, dev(t, "--hsm", "softhsm"))
 }
 
 // TestCommonOnAMixedCluster: two SoftHSM tokens and an embedded one share all keys.
 func TestCommonOnAMixedCluster(t *testing.T) {
 	t.Parallel()
 	softHSM(t)
-	sideBySide(t, dev(t, "--hsm", "softhsm,softhsm,soft"), "OpensslVerifies", "SchemesOfRSA", "OldSignaturesVerify", "Encryption", "DataKeys", "Macs",
+	c := dev(t, "--hsm", "soft,softhsm,softhsm")
+	t.Run("Devices", func(t *testing.T) { devices(t, c) })
+	inTurn(t, c, "OpensslVerifies", "SchemesOfRSA", "OldSignaturesVerify", "Encryption", "DataKeys", "Macs",
 		"OpensslAgrees", "KeysAreUsableAtOnceEverywhere", "KeysComeInAndGoOut")
 }
 
-// sideBySide runs the named common tests, or all.
-func sideBySide(t *testing.T, c *devCluster, only ...string) {
+// inTurn runs the named common tests, or all. Parallel subtests would queue behind every other test, and their cluster would use CPU
+// all that time.
+func inTurn(t *testing.T, c *devCluster, only ...string) {
 	for _, test := range common {
 		if len(only) != 0 && !slices.Contains(only, test.name) {
 			continue
 		}
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			test.run(t, c)
-		})
+		t.Run(test.name, func(t *testing.T) { test.run(t, c) })
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // lone is a cluster of one node that was founded, and runs.
@@ -117,30 +119,22 @@ func serveWithPIN(t *testing.T, n *member, pin string) {
 	w.Close()
 	cmd := exec.Command(program, "server", "--config", n.config())
 	cmd.ExtraFiles = []*os.File{r}
-	s, err := spawn("a server with its PIN on a descriptor", cmd)
+	s, err := harness.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 20*time.Second, "the node leads", func() error {
-		if strings.Contains(s.err.String(), `"leading"`) || !s.running() {
-			return nil
-		}
-		return errSlow
-	})
-	if err := s.signal(syscall.SIGHUP); err != nil { // a closed terminal, systemctl reload, logrotate
+	t.Cleanup(s.Kill)
+	if err := s.Await(t.Context(), formTime, `"leading"`); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 20*time.Second, "SIGHUP is noted", func() error {
-		if strings.Contains(s.err.String(), "SIGHUP: ignored") || !s.running() {
-			return nil
-		}
-		return errSlow
-	})
-	if err := s.signal(syscall.SIGTERM); err != nil {
+	if err := s.Signal(syscall.SIGHUP); err != nil { // a closed terminal, systemctl reload, logrotate
 		t.Fatal(err)
 	}
-	if code, err := s.ended(stopTime); err != nil || code != 0 {
-		t.Errorf("with the PIN on a descriptor: exit %d, %v\n%s", code, err, s.err)
+	if err := s.Await(t.Context(), formTime, "SIGHUP: ignored"); err != nil {
+		t.Fatal(err)
+	}
+	if code, err := s.Stop(stopTime); err != nil || code != 0 {
+		t.Errorf("with the PIN on a descriptor: exit %d, %v\n%s", code, err, s.Stderr())
 	}
 }
 

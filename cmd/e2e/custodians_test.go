@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,11 +12,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -24,7 +25,7 @@ type sitter struct {
 	t   *testing.T
 	dir string
 
-	cmd    *exec.Cmd
+	cmd    *harness.Process
 	keys   *os.File
 	closed chan struct{}
 
@@ -57,9 +58,10 @@ func (o *sitter) runs(args ...string) *sitter {
 	cmd, closed := exec.Command(program, args...), make(chan struct{})
 	cmd.Dir, cmd.Env = o.dir, []string{"HOME=" + o.dir, "TMPDIR=" + o.dir, "NO_COLOR=1"}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = tty, tty, tty, &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	o.must(cmd.Start())
-	o.t.Cleanup(func() { _ = cmd.Process.Kill() })
-	o.cmd, o.keys, o.closed, o.screen, o.read = cmd, keys, closed, "", 0
+	process, err := harness.Start(cmd)
+	o.must(err)
+	o.t.Cleanup(process.Kill)
+	o.cmd, o.keys, o.closed, o.screen, o.read = process, keys, closed, "", 0
 	go func() {
 		defer close(closed)
 		defer keys.Close()
@@ -80,18 +82,17 @@ func (o *sitter) runs(args ...string) *sitter {
 func (o *sitter) sees(text string) (since string) {
 	o.t.Helper()
 	want := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(text), " ", `\s+`))
-	for deadline, tick := time.Now().Add(time.Minute), time.Tick(20*time.Millisecond); ; <-tick {
+	eventually(o.t, harness.Patience, fmt.Sprintf("the screen shows %q", text), func() error {
 		o.mu.Lock()
-		screen := o.screen
-		o.mu.Unlock()
-		if at := want.FindStringIndex(screen[o.read:]); at != nil {
-			since, o.read = screen[o.read:o.read+at[1]], o.read+at[1]
-			return since
+		defer o.mu.Unlock()
+		at := want.FindStringIndex(o.screen[o.read:])
+		if at == nil {
+			return errors.New("it shows:\n" + o.screen)
 		}
-		if time.Now().After(deadline) {
-			o.t.Fatalf("no %q at the end of:\n%s", text, screen)
-		}
-	}
+		since, o.read = o.screen[o.read:o.read+at[1]], o.read+at[1]
+		return nil
+	})
+	return since
 }
 
 var beforeClearing = regexp.MustCompile(`(?s)^.*\x1b\[3J`)
@@ -113,10 +114,14 @@ func (o *sitter) ends(code int, saying ...string) {
 	for _, text := range saying {
 		o.sees(text)
 	}
-	_ = o.cmd.Wait() // the code says it
-	<-o.closed
-	if got := o.cmd.ProcessState.ExitCode(); got != code || strings.Contains(o.screen, carolsPhrase) {
-		o.t.Fatalf("exit code %d, want %d and no passphrase:\n%s", got, code, o.screen)
+	got, err := o.cmd.Wait(harness.Patience)
+	if err == nil {
+		<-o.closed
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err != nil || got != code || strings.Contains(o.screen, carolsPhrase) {
+		o.t.Fatalf("exit code %d (%v), want %d and no passphrase:\n%s", got, err, code, o.screen)
 	}
 }
 
@@ -197,7 +202,7 @@ func TestNewCustodians(t *testing.T) {
 		}
 	}
 	alice.sees("waiting for bob, carol, until")
-	alice.must(alice.cmd.Process.Kill()) // the laptop is closed
+	alice.must(alice.cmd.Signal(syscall.SIGKILL)) // the laptop is closed
 	alice.ends(-1)
 	generate("bob").opens().answers(yesOrNo, "yes")
 	generate("carol").opens().answers(yesOrNo, "yes")
@@ -221,11 +226,11 @@ func TestNewCustodians(t *testing.T) {
 	c.stop(t, c.nodes[1])
 	c.stop(t, c.nodes[2])
 	carol.runs("unseal", "--identity", "carol.identity").opens().sees("Too few nodes are running (down: m2, m3)")
-	carol.must(carol.cmd.Process.Signal(syscall.SIGSTOP)) // else she gives her share as soon as two nodes run, and the third gets none
+	carol.must(carol.cmd.Signal(syscall.SIGSTOP)) // else she gives her share as soon as two nodes run, and the third gets none
 	c.start(t, c.nodes[1])
 	c.start(t, c.nodes[2])
 	c.back(t)
-	carol.must(carol.cmd.Process.Signal(syscall.SIGCONT))
+	carol.must(carol.cmd.Signal(syscall.SIGCONT))
 	carol.sees("(alice, bob) must run this")
 	bob.runs("unseal", "--identity", "again.identity").opens().ends(0, "Unsealed: m1, m2, m3")
 }

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -13,11 +12,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // devContract is what scripts rely on after the ready line.
 func devContract(t *testing.T, c *devCluster) {
-	if got := c.child.out.String(); got != readyLine {
+	if got := c.process.Stdout(); got != readyLine {
 		t.Errorf("stdout is %q", got)
 	}
 	mode(t, c.dir, 0o700)
@@ -28,7 +29,7 @@ func devContract(t *testing.T, c *devCluster) {
 		}
 	}
 	for _, n := range c.nodes {
-		if pid, err := n.pid(); err != nil || !alive(pid, n.dir) {
+		if pid, err := n.pid(); err != nil || !harness.Alive(pid, n.dir) {
 			t.Errorf("%s/pid: %d, %v: no such node", n.dir, pid, err)
 		}
 	}
@@ -102,15 +103,15 @@ func devOnce(t *testing.T, c *devCluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, err := second.ended(stopTime)
+	code, err := second.Wait(stopTime)
 	if err != nil || code != 1 {
 		t.Errorf("a second dev: exit %d, %v", code, err)
 	}
-	if pid := strconv.Itoa(c.cmd.Process.Pid); !strings.Contains(second.err.String(), pid) {
-		t.Errorf("a second dev does not name pid %s: %s", pid, second.err)
+	if pid := strconv.Itoa(c.process.Pid()); !strings.Contains(second.Stderr(), pid) {
+		t.Errorf("a second dev does not name pid %s: %s", pid, second.Stderr())
 	}
-	if second.out.String() != "" {
-		t.Errorf("a second dev says %q", second.out)
+	if second.Stdout() != "" {
+		t.Errorf("a second dev says %q", second.Stdout())
 	}
 }
 
@@ -172,15 +173,15 @@ func (m memory) stillThere(t *testing.T, d *devCluster) {
 func stopsWith(t *testing.T, d *devCluster, s syscall.Signal) {
 	t.Helper()
 	pids, start := d.pids(), time.Now()
-	if err := d.signal(s); err != nil {
+	if err := d.process.Signal(s); err != nil {
 		t.Fatal(err)
 	}
-	code, err := d.ended(stopTime)
+	code, err := d.process.Wait(stopTime)
 	if err != nil || code != 0 {
-		t.Errorf("dev after %s: exit %d, %v\n%s", s, code, err, d.err)
+		t.Errorf("dev after %s: exit %d, %v\n%s", s, code, err, d.process.Stderr())
 	}
 	for dir, pid := range pids {
-		if alive(pid, dir) {
+		if harness.Alive(pid, dir) {
 			t.Errorf("dev ended before its node %s", dir)
 		}
 	}
@@ -194,7 +195,7 @@ func killed(t *testing.T, d *devCluster) {
 	if len(pids) != len(d.nodes) {
 		t.Fatalf("%d pid files", len(pids))
 	}
-	if err := d.signal(syscall.SIGKILL); err != nil {
+	if err := d.process.Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	d.gone(t, pids)
@@ -217,20 +218,11 @@ func TestDevTakesUpAnInterruptedStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, formTime, "dev says "+moment, func() error {
-			if strings.Contains(c.err.String(), moment) || !c.running() {
-				return nil
-			}
-			return fmt.Errorf("it says:\n%s", c.err)
-		})
-		if !c.running() {
-			t.Fatalf("dev ended before it said %q:\n%s", moment, c.err)
-		}
-		if err := c.signal(syscall.SIGKILL); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.ended(stopTime); err != nil {
-			t.Fatal(err)
+		err = c.Await(t.Context(), formTime, moment)
+		running := c.Running()
+		c.Kill()
+		if err != nil || !running {
+			t.Fatalf("dev was not interrupted at %q: %v\n%s", moment, err, c.Stderr())
 		}
 		t.Logf("killed at %q after %s", moment, time.Since(start).Round(10*time.Millisecond))
 	}

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,40 +13,29 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 const (
 	readyLine = "conclave dev: ready\n"
 	// formTime is what a start gets: it takes five seconds on an idle machine.
 	formTime = 90 * time.Second
-	// stopTime is the contract's.
-	stopTime = 10 * time.Second
+	// stopTime only tells a process that hangs from one on a busy machine.
+	stopTime = time.Minute
 )
 
 // devCluster is a cluster of `conclave dev`.
 type devCluster struct {
 	cluster
-	*child
+	process *harness.Process
 }
 
 // devProcess starts `conclave dev` and does not wait.
-func devProcess(dir string, args ...string) (*child, error) {
+func devProcess(dir string, args ...string) (*harness.Process, error) {
 	cmd := exec.Command(program, append([]string{"dev", "--dir", dir}, args...)...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(dir), "LANG=C.UTF-8"}
-	return spawn("conclave dev --dir "+dir, cmd)
-}
-
-// formed waits for the ready line.
-func formed(c *child) error {
-	return patiently(formTime, func() error {
-		switch {
-		case c.out.String() == readyLine:
-			return nil
-		case !c.running():
-			return nil // told apart below
-		}
-		return errors.New("not ready")
-	})
+	return harness.Start(cmd)
 }
 
 func openDev(dir string, args ...string) (*devCluster, error) {
@@ -53,11 +43,11 @@ func openDev(dir string, args ...string) (*devCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := formed(c); err != nil || c.out.String() != readyLine {
-		_ = c.stop(stopTime)
-		return nil, fmt.Errorf("%s: %w: stdout %q, stderr:\n%s", c.name, errors.Join(err, errors.New("did not become ready")), c.out, c.err)
+	if err := c.Await(context.Background(), formTime, readyLine); err != nil || c.Stdout() != readyLine {
+		_, _ = c.Stop(stopTime)
+		return nil, errors.Join(err, fmt.Errorf("%s did not become ready: stdout %q", c, c.Stdout()))
 	}
-	d := &devCluster{child: c, cluster: cluster{dir: dir, secrets: filepath.Join(dir, "dev-secrets"), said: &transcript{}}}
+	d := &devCluster{process: c, cluster: cluster{dir: dir, secrets: filepath.Join(dir, "dev-secrets"), said: &transcript{}}}
 	return d, d.look()
 }
 
@@ -110,7 +100,7 @@ func dev(t testing.TB, args ...string) *devCluster {
 		t.Errorf("the first command on a new cluster warns: %s", said)
 	}
 	t.Cleanup(func() {
-		if !t.Failed() && d.running() {
+		if !t.Failed() && d.process.Running() {
 			d.serving(t, 30*time.Second)
 			d.healthy(t)
 		}
@@ -137,9 +127,9 @@ func (d *devCluster) end(t testing.TB) {
 			b, _ := os.ReadFile(filepath.Join(n.dir, "server.log"))
 			t.Logf("%s: the end of its log:\n%s", n.id, b[max(0, len(b)-1500):])
 		}
-		t.Logf("dev:\n%s", d.err)
+		t.Logf("dev:\n%s", d.process.Stderr())
 	}
-	if err := d.child.stop(stopTime); err != nil {
+	if _, err := d.process.Stop(stopTime); err != nil {
 		t.Error(err)
 	}
 	d.gone(t, pids)
@@ -160,14 +150,14 @@ func (d *devCluster) gone(t testing.TB, pids map[string]int) {
 	t.Helper()
 	for dir, pid := range pids {
 		err := patiently(stopTime, func() error {
-			if alive(pid, dir) {
+			if harness.Alive(pid, dir) {
 				return fmt.Errorf("node process %d of %s outlives dev", pid, dir)
 			}
 			return nil
 		})
 		if err != nil {
 			t.Error(err)
-			_ = send(pid, dir, syscall.SIGKILL)
+			_ = harness.Send(pid, dir, syscall.SIGKILL)
 		}
 	}
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-const (
-	// uses is how many keys are created through one node and used at once through another.
-	uses = 1000
-	// usesAtOnce bounds how many of them are under way.
-	usesAtOnce = 8
-)
+// usesAtOnce bounds how many keys are being created and used at one time.
+const usesAtOnce = 8
 
 // usableAtOnce creates keys through one node and signs with them through another, in the very next call. Each client knows one
 // node only: no failover hides a node that does not know the key yet.
 func usableAtOnce(t *testing.T, c *devCluster) {
+	uses := 150
+	if long {
+		uses = 1000
+	}
 	var nodes []*client.Client
 	for _, n := range c.nodes {
 		nodes = append(nodes, c.sdk(t, c.admin, n.api))
@@ -43,7 +43,8 @@ func usableAtOnce(t *testing.T, c *devCluster) {
 		t.Error(err)
 	}
 	took := time.Since(start)
-	t.Logf("%d keys created on one node and used on another in %s, %.1f ms each", uses, took.Round(time.Millisecond), float64(took.Milliseconds())/uses)
+	t.Logf("%d keys created on one node and used on another in %s, %.1f ms each",
+		uses, took.Round(time.Millisecond), float64(took.Milliseconds())/float64(uses))
 }
 
 // signsAt demands a signature, made by the node that was asked.

@@ -14,5 +14,8 @@
 //   - Every cluster that a test leaves in health is checked when it ends: digests equal, lifecycle log verified, and no secret
 //     in any file, output, command line or environment.
 //
-// The program is built once per run; with CONCLAVE_LONG=1 it has the race detector.
+// Package harness supplies the program and runs the processes. With CONCLAVE_LONG=1 the program has the race detector.
+//
+// Every call of the program is a process, and every cluster takes seconds of CPU to start and to check. A test that does not harm its
+// cluster therefore belongs in the table of TestCommon, and one that pauses or kills a node in that of TestFaults.
 package e2e

@@ -1,15 +1,16 @@
 package e2e_test
 
 import (
+	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -84,9 +85,8 @@ func pythonOfThePage(t *testing.T, page string) string {
 // bash runs a script that finds the program and stops at the first error.
 func (c caller) bash(t *testing.T, script string) {
 	t.Helper()
-	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
-	cmd.Dir, cmd.Env = c.dir, c.with("PATH", filepath.Dir(program)+":/usr/bin:/bin").environ()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v in\n%s\nafter\n%s", err, script, out[max(0, len(out)-1000):])
+	r, err := c.with("PATH", filepath.Dir(program)+":/usr/bin:/bin").shell().Script(context.Background(), script)
+	if err != nil || r.Code != 0 {
+		t.Errorf("exit %d, %v in\n%s\nstdout: %s\nstderr: %s", r.Code, err, script, harness.Tail(r.Stdout), harness.Tail(r.Stderr))
 	}
 }

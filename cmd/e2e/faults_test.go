@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -21,12 +22,14 @@ const (
 // TestFaults stops and kills nodes of one cluster. What nodes may still sign is decided by when a request was sent, which holds however busy the
 // machine is; how long a restriction takes is decided in virtual time (cmd/internal/node), here it is only told.
 func TestFaults(t *testing.T) {
+	t.Parallel()
 	c := dev(t)
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *devCluster)
 	}{
 		{"SuspendAndResume", suspendLatency},
+		{"ReadYourOwnWrites", readYourOwnWrites},
 		{"APausedFollowerSignsNothingMore", pausedFollower},
 		{"APausedLeaderSignsNothingMore", pausedLeader},
 		{"WithoutQuorumNobodySigns", withoutQuorum},
@@ -173,13 +176,26 @@ func withoutQuorum(t *testing.T, c *devCluster) {
 
 // pendingBarrier: a caller with little time learns that it is committed and on whom it waits, and may ask again.
 func pendingBarrier(t *testing.T, c *devCluster) {
-	newSigningKey(t, c, "fault/pending")
-	n := c.follower(t)
-	who := c.admin.at(c.others(n)...)
-	n.pause(t)
-	id := client.NewRequestID()
-	args := []string{"key", "suspend", "fault/pending", "--reason", "in a hurry", "--request-id", id}
-	o := who.refuses(t, 6, "waiting for "+n.id, append(args, "--timeout", "1s")...)
+	var (
+		n    *member
+		who  caller
+		args []string
+		o    outcome
+	)
+	// On a busy machine the command can expire before it is committed, or start after the paused node's lease has expired.
+	eventually(t, harness.Patience, "a suspension that is committed and still waits", func() error {
+		id := client.NewRequestID()
+		newSigningKey(t, c, "fault/pending-"+id)
+		n = c.follower(t)
+		who, args = c.admin.at(c.others(n)...), []string{"key", "suspend", "fault/pending-" + id, "--reason", "in a hurry", "--request-id", id}
+		resume := n.pause(t)
+		if o = who.run(t, append(args, "--timeout", "1s")...); o.code == 6 && strings.Contains(o.errors, "waiting for "+n.id) {
+			return nil
+		}
+		resume()
+		c.serving(t, 30*time.Second)
+		return fmt.Errorf("%s: %s", o, o.errors)
+	})
 	var index uint64
 	if _, err := fmt.Sscanf(o.errors[max(0, strings.Index(o.errors, "recorded at index")):], "recorded at index %d", &index); err != nil || index == 0 {
 		t.Errorf("no index in: %s", o.errors)

@@ -2,17 +2,17 @@ package e2e_test
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -33,16 +33,12 @@ func (s *newSite) shell(line, stdin string) (stdout, stderr string) {
 	s.t.Helper()
 	line = strings.NewReplacer("ssh n1 ", "", "sudo -u conclave ", "").Replace(line)
 	s.commands += len(invocation.FindAllString(line, -1))
-	ctx, cancel := context.WithTimeout(s.t.Context(), commandTime)
-	defer cancel()
-	var said strings.Builder
-	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", invocation.ReplaceAllString(line, "${1}'"+program+"' "))
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = s.desk.dir, s.admin.environ(), strings.NewReader(stdin), &said
-	out, err := cmd.Output()
-	if err != nil {
-		s.t.Fatalf("%s: %v\n%s%s", line, err, out, &said)
+	desk := harness.Shell{Dir: s.desk.dir, Env: s.admin.environ(), Stdin: []byte(stdin)}
+	r, err := desk.Script(s.t.Context(), invocation.ReplaceAllString(line, "${1}'"+program+"' "))
+	if err != nil || r.Code != 0 {
+		s.t.Fatalf("%s: exit %d, %v\n%s%s", line, r.Code, err, r.Stdout, r.Stderr)
 	}
-	return string(out), said.String()
+	return r.Stdout, r.Stderr
 }
 
 func (s *newSite) machine(n *member) string {
@@ -111,7 +107,7 @@ func (s *newSite) invited(name string) *sitter {
 
 func (o *sitter) isInterrupted() {
 	o.t.Helper()
-	o.must(o.cmd.Process.Kill())
+	o.must(o.cmd.Signal(syscall.SIGKILL))
 	o.ends(-1)
 }
 

@@ -54,7 +54,7 @@ func TestOldEventsLeave(t *testing.T) {
 			o := who.run(t, args...)
 			for _, w := range words {
 				if o.code != 0 || !strings.Contains(strings.Join(strings.Fields(o.out+o.errors), " "), w) {
-					return fmt.Errorf("no %q in %v", w, o)
+					return fmt.Errorf("no %q in %v: %s", w, o, o.errors)
 				}
 			}
 			return nil

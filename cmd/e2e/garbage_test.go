@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +14,8 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -48,10 +49,7 @@ func garbageIsSurvived(t *testing.T, c *devCluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	random := make([]byte, 4<<20)
-	if _, err := rand.Read(random); err != nil {
-		t.Fatal(err)
-	}
+	random := noiseOf(t, 4<<20)
 	for port, addr := range c.ports(t, n) {
 		for _, junk := range junk(random) {
 			feed(t, "tcp", addr, junk)
@@ -62,7 +60,7 @@ func garbageIsSurvived(t *testing.T, c *devCluster) {
 			}
 		}
 	}
-	if now, err := n.pid(); err != nil || now != pid || !alive(pid, n.dir) {
+	if now, err := n.pid(); err != nil || now != pid || !harness.Alive(pid, n.dir) {
 		t.Errorf("%s was process %d and is %d, %v", n.id, pid, now, err)
 	}
 	c.admin.at(n.api).ok(t, "sign", "dev/probe", "--in", file(t, []byte("still here")))
@@ -142,4 +140,14 @@ func memoryOf(t *testing.T, n *member) int {
 	}
 	t.Fatal(errors.New("no VmRSS in /proc"))
 	return 0
+}
+
+// noiseOf returns bytes that only the seed and the test's name decide.
+func noiseOf(t *testing.T, size int) []byte {
+	t.Helper()
+	source, noise := seed.Rand(t), make([]byte, size)
+	for i := range noise {
+		noise[i] = byte(source.Uint32())
+	}
+	return noise
 }

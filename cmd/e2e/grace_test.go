@@ -73,7 +73,7 @@ func TestDecryptWithoutAQuorum(t *testing.T) {
 	}
 	api.at(last.api).exits(t, 6, "encrypt", "etcd", "--in", file(t, []byte("more")), "--timeout", "1s")
 	for _, n := range c.nodes[:2] {
-		if _, err := c.servers[n.id].ended(stopTime); err != nil {
+		if _, err := c.servers[n.id].Wait(stopTime); err != nil {
 			t.Fatal(err)
 		}
 		c.start(t, n)

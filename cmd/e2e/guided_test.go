@@ -58,7 +58,7 @@ func (g *guided) by(who, line string) []string {
 func (g *guided) crashes(at string) {
 	g.t.Helper()
 	g.operator.sees(at)
-	g.operator.must(g.operator.cmd.Process.Kill())
+	g.operator.must(g.operator.cmd.Signal(syscall.SIGKILL))
 	g.operator.ends(-1)
 	g.operator.runs(g.command...).sees(at)
 }
@@ -216,7 +216,7 @@ func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
 	}
 	interrupted := func(command []string) string {
 		shown := operator.runs(command...).sees("Step 1 of 5")
-		operator.must(operator.cmd.Process.Signal(syscall.SIGINT))
+		operator.must(operator.cmd.Signal(syscall.SIGINT))
 		operator.ends(6, "to resume")
 		return lastFingerprint(t, shown)
 	}
@@ -238,7 +238,7 @@ func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
 	c.admin.refuses(t, 1, "as you gave it", swap(complete, dora, strings.Repeat("ab", 32))...)
 	alice := &sitter{t: t, dir: c.admin.dir}
 	alice.runs(complete...).sees("Waiting for other custodians to appoint dora")
-	alice.must(alice.cmd.Process.Signal(syscall.SIGINT))
+	alice.must(alice.cmd.Signal(syscall.SIGINT))
 	alice.ends(6, "to resume")
 	c.admin.ok(t, swap(complete, "alice.identity", "bob.identity")...)
 	c.admin.ok(t, complete...)

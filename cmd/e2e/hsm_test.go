@@ -72,12 +72,9 @@ func (c *ownCluster) equip(t *testing.T, n *member, module string) {
 	c.admin.refuses(t, 1, "exists", "hsm", "init", "--config", n.config(), "--so-pin-file", so)
 }
 
-// TestDevices: status shows each node's model and library; an algorithm that a device lacks is refused by every node, with the node and
+// devices: status shows each node's model and library; an algorithm that a device lacks is refused by every node, with the node and
 // the mechanism that stand in its way, and the list of nodes has them; nothing of the embedded token is beside a device.
-func TestDevices(t *testing.T) {
-	t.Parallel()
-	softHSM(t)
-	c := dev(t, "--hsm", "soft,softhsm,softhsm")
+func devices(t *testing.T, c *devCluster) {
 	for _, n := range c.status(t).Nodes {
 		device := n.ID != "n1"
 		if strings.Contains(n.HSM, "SoftHSM") != device || strings.Contains(n.Library, "libsofthsm2.so") != device || n.Library == "" {
@@ -142,10 +139,10 @@ func TestSealAndUnsealOnSoftHSM(t *testing.T) {
 		"n1.yaml", c.nodes[2].config(), "new.pin", filepath.Join(c.secrets, "new.pin"))...)
 	c.secret(t, c.nodes[2].id+".pin", nextPIN) // as its source would; the node starts with it below
 	victim := c.nodes[2]
-	if err := c.servers[victim.id].signal(syscall.SIGKILL); err != nil {
+	if err := c.servers[victim.id].Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if code, err := c.servers[victim.id].ended(stopTime); err != nil || code != -1 {
+	if code, err := c.servers[victim.id].Wait(stopTime); err != nil || code != -1 {
 		t.Fatalf("killed, the server ended with %d, %v", code, err)
 	}
 	c.start(t, victim)

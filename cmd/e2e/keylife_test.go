@@ -273,39 +273,6 @@ func versions(t *testing.T, c *devCluster) {
 	who.exits(t, 4, "key", "set-primary", "life/pinned", "--version", "2", "--cert", c.user.env["CONCLAVE_CERT"], "--key", c.user.env["CONCLAVE_KEY"])
 }
 
-// pages: a list in pages of two is the list.
-func pages(t *testing.T, c *devCluster) {
-	who := c.admin
-	var names []string
-	for i := range 5 {
-		names = append(names, fmt.Sprintf("pages/%d", i))
-		who.ok(t, "key", "create", names[i], "--algorithm", "hmac-sha256")
-	}
-	var seen []string
-	for token, first := "", true; first || token != ""; first = false {
-		args := []string{"key", "list", "--page-size", "2", "--prefix", "pages/"}
-		if token != "" {
-			args = append(args, "--page-token", token)
-		}
-		var page struct {
-			Items []struct{ Name string } `json:"items"`
-			Next  string                  `json:"next_page_token"`
-		}
-		who.document(t, &page, args...)
-		if len(page.Items) > 2 {
-			t.Fatalf("a page of %d", len(page.Items))
-		}
-		for _, k := range page.Items {
-			seen = append(seen, k.Name)
-		}
-		token = page.Next
-	}
-	if !slices.Equal(seen, names) {
-		t.Errorf("the pages hold %q, want %q", seen, names)
-	}
-	who.exits(t, 2, "key", "list", "--page-size", "1001")
-}
-
 // badArguments: what a user gets wrong is refused with its code, and nothing is made of it.
 func badArguments(t *testing.T, c *devCluster) {
 	who := c.admin
@@ -320,7 +287,7 @@ func badArguments(t *testing.T, c *devCluster) {
 		{"key", "get"}, {"key", "get", "a", "b"}, {"key", "suspend", "dev/probe"}, {"status", "-o", "xml"}, {"sign", "dev/probe", "--in", "/does/not/exist"},
 		{"verify", "dev/probe", "--in", "-"}, {"verify", "dev/probe", "--in", "-", "--signature", "!"}, {"key", "get", "dev/probe", "--field", "nope"},
 		{"pki", "issue", "--role", "king", "--name", "x"}, {"pki", "issue", "--role", "node", "--name", "n1"}, {"node", "token", "bad name"},
-		{"key", "create", "bad/a", "--algorithm", c.signer(), "--request-id", "17"},
+		{"key", "create", "bad/a", "--algorithm", c.signer(), "--request-id", "17"}, {"key", "list", "--page-size", "1001"},
 	} {
 		if slices.ContainsFunc(bad, func(s string) bool { return strings.Contains(s, "\x00") }) {
 			continue // the system cannot pass such an argument

@@ -61,7 +61,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	rest := c.admin
 	rest.dir = t.TempDir()
 	rest.bash(t, strings.ReplaceAll(book.Script(), "payments/eu", "pay"))
-	if err := c.servers[gone.id].stop(stopTime); err != nil {
+	if _, err := c.servers[gone.id].Stop(stopTime); err != nil {
 		t.Error(err)
 	}
 
@@ -79,7 +79,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	// The node itself, started from the copy: nobody speaks with it, and no custodian gives it a share, whoever points there.
 	c.start(t, stolen.member)
 	defer func() {
-		if err := c.servers[stolen.id].stop(stopTime); err != nil {
+		if _, err := c.servers[stolen.id].Stop(stopTime); err != nil {
 			t.Error(err)
 		}
 	}()

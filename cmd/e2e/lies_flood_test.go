@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net"
 	"strings"
@@ -78,10 +77,8 @@ func (c *devCluster) flood(t *testing.T, l *lies, n *member) {
 
 // clinging is a message of gossip that never ends: it declares what is just allowed and sends nearly all.
 func (l *lies) clinging() string {
-	noise := make([]byte, 250<<10)
-	_, _ = rand.Read(noise) // never fails
 	var b strings.Builder
 	b.WriteString("\xf4" + string(rune(len(l.cluster))) + l.cluster + "\x0a\x00\x04\x00\x00\x01")
-	b.Write(noise)
+	b.Write(l.noise)
 	return b.String()
 }

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -13,13 +12,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // TestLies fires every lie about a certificate, and every kind of message that is cut short or too long, at every port of every node.
 // Each is refused and is one line in that node's log; then thousands come at once, and neither log nor memory grows with them.
-//
-// It runs alone: a flood takes processors from tests beside it that measure pauses.
 func TestLies(t *testing.T) {
+	t.Parallel()
 	c := dev(t)
 	pids, before := c.pids(), map[string]int{}
 	for _, n := range c.nodes {
@@ -41,7 +41,7 @@ func TestLies(t *testing.T) {
 		} else {
 			t.Logf("%s grew by %d MiB", n.id, grown)
 		}
-		if pid, err := n.pid(); err != nil || pid != pids[n.dir] || !alive(pid, n.dir) {
+		if pid, err := n.pid(); err != nil || pid != pids[n.dir] || !harness.Alive(pid, n.dir) {
 			t.Errorf("%s was process %d and is %d, %v", n.id, pids[n.dir], pid, err)
 		}
 	}
@@ -57,6 +57,7 @@ const lieGrowth = 64
 // lies are what a liar has.
 type lies struct {
 	cluster string
+	noise   []byte
 	ports   func(*testing.T, *member) map[string]string
 	known   tls.Certificate // an administrator's
 	shown   map[string]*tls.Certificate
@@ -66,7 +67,7 @@ type lies struct {
 func newLies(t *testing.T, c *devCluster) *lies {
 	t.Helper()
 	l := &lies{cluster: c.status(t).Cluster, ports: c.ports, shown: map[string]*tls.Certificate{}, says: map[string]string{}}
-	l.known = pairOf(t, c.admin)
+	l.known, l.noise = pairOf(t, c.admin), noiseOf(t, 250<<10)
 	stranger := newAuthority(t, "a stranger's authority")
 	hour := time.Now().Add(time.Hour)
 	show := func(name string, who caller, says string) {
@@ -171,8 +172,7 @@ func (l *lies) at(t *testing.T, n *member) (all []lie) {
 // ofGossip needs no certificate: gossip has a key.
 func (l *lies) ofGossip() (all []lie) {
 	label := "\xf4" + string(rune(len(l.cluster))) + l.cluster
-	noise := make([]byte, 60000)
-	_, _ = rand.Read(noise) // never fails
+	noise := l.noise[:60000]
 	for name, c := range map[string]struct{ words, says string }{
 		"not encrypted": {label + "\x00\x81\xa5SeqNo\x01" + string(noise[:64]), "not encrypted"}, "another key": {label + "\x01" + string(noise[:100]), "gossip key"},
 		"another cluster": {"\xf4\x05other\x01" + string(noise[:100]), "from cluster"}, "cut": {label + "\x01", "truncated"},

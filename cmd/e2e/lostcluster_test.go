@@ -18,7 +18,7 @@ import (
 func (c *ownCluster) dies(t *testing.T, n *member) (kept string) {
 	t.Helper()
 	n.signal(t, syscall.SIGKILL)
-	if _, err := c.servers[n.id].ended(stopTime); err != nil {
+	if _, err := c.servers[n.id].Wait(stopTime); err != nil {
 		t.Fatal(err)
 	}
 	kept = filepath.Join(n.dir, "kept")
@@ -131,7 +131,7 @@ func TestAllIsLost(t *testing.T) {
 	c.admin.refuses(t, 1, "no such file", swap(swap(g.command, backup, "absent.backup"), "m1", "mistyped")...) // leaves no settings
 	move(t, filepath.Join(c.admin.dir, "alice.rehearsed"), filepath.Join(g.dir, "rehearsed.answer"))
 	g.operator.runs(g.command...).sees("has signed another request")
-	g.operator.must(g.operator.cmd.Process.Signal(syscall.SIGINT))
+	g.operator.must(g.operator.cmd.Signal(syscall.SIGINT))
 	g.operator.ends(6)
 	g.begins()
 	g.rebuilds(first, "m2", "m3")

@@ -1,13 +1,14 @@
 package e2e_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // TestTokenTakenOutOfANode: a node whose token goes away says that it is sealed and why, and the others serve; when the token is
@@ -47,8 +48,8 @@ func TestTokenTakenOutOfANode(t *testing.T) {
 	c.unseal(t, "carol", "alice")
 	c.serving(t, 20*time.Second)
 	c.admin.at(victim.api).ok(t, "sign", "kept", "--in", m)
-	if code, err := c.servers[victim.id].ended(0); !errors.Is(err, errSlow) {
-		t.Errorf("the process ended with %d, %v", code, err)
+	if s := c.servers[victim.id]; !s.Running() {
+		t.Errorf("the process has exited:\n%s", harness.Tail(s.Output()))
 	}
 	c.healthy(t)
 }

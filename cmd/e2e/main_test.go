@@ -1,11 +1,12 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // program is the binary under test. long asks for the slower forms.
@@ -14,31 +15,15 @@ var (
 	long    = os.Getenv("CONCLAVE_LONG") == "1"
 )
 
-func TestMain(m *testing.M) { os.Exit(testMain(m)) }
-
-func testMain(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "conclave-e2e-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	if err := build(filepath.Join(dir, "conclave")); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
-
-func build(path string) error {
-	args := []string{"build", "-o", path}
+func TestMain(m *testing.M) {
+	find := harness.Program
 	if long {
-		args = append(args, "-race")
+		find = harness.RaceProgram
 	}
-	out, err := exec.Command("go", append(args, "github.com/conclave-vault/conclave/cmd/conclave")...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("building the program: %w\n%s", err, out)
+	var err error
+	if program, err = find(context.Background()); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
-	program = path
-	return nil
+	m.Run()
 }

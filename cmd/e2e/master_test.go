@@ -22,7 +22,10 @@ import (
 // TestTheMastersOwnLife plays the pages on restarts, custodians and a new master, on real processes: two soft tokens and a PKCS#11 device.
 func TestTheMastersOwnLife(t *testing.T) {
 	t.Parallel()
-	l := life{T: t, ownCluster: own(t, "", 1)}
+	l := life{T: t, ownCluster: unfounded(t, "")}
+	l.equip(t, l.nodes[1], softHSM(t))
+	l.protectCarol(t)
+	l.form(t)
 	l.files = []string{"alice.identity", l.custodian("alice"), "bob.identity", l.custodian("bob"), "carol.identity", l.custodian("carol"), "dave.identity", l.custodian("dave"), "new/bob.identity", l.custodian("bob-new")}
 	message := l.secret(t, "message", "pay 5 euros")
 	for _, algorithm := range []string{"aes-256-gcm", "hmac-sha256", "ecdsa-p256", "ecdsa-secp256k1", "rsa-2048"} {
@@ -75,8 +78,8 @@ func (l life) restarts() {
 		if i == 0 {
 			l.stop(l.T, n)
 		} else {
-			killed := l.servers[n.id].signal(syscall.SIGKILL)
-			if _, err := l.servers[n.id].ended(stopTime); killed != nil || err != nil {
+			killed := l.servers[n.id].Signal(syscall.SIGKILL)
+			if _, err := l.servers[n.id].Wait(stopTime); killed != nil || err != nil {
 				l.Fatal(killed, err)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -48,7 +49,7 @@ func TestAlertRules(t *testing.T) {
 // TestMonitoring plays the manual's page with a real Prometheus, which then watches the cluster lose its quorum, and a node come back sealed.
 func TestMonitoring(t *testing.T) {
 	t.Parallel()
-	var spans output
+	var spans harness.Buffer
 	collector := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		var sent tracepb.TracesData
@@ -147,16 +148,16 @@ func startPrometheus(t *testing.T, who caller, targets []string) prometheus {
 	config, _, _ = strings.Cut(config, "```")
 	config = strings.NewReplacer("15s", "1s", "10.0.0.1:7443, 10.0.0.2:7443, 10.0.0.3:7443", strings.Join(targets, ", ")).Replace(config)
 	who.bash(t, "cp "+file(t, []byte(config))+" prometheus.yml; cp "+file(t, read(t, monitoringFiles+"alerts.yml"))+" alerts.yml")
-	addr, log := free(t, 1)[0], new(output)
+	addr := free(t, 1)[0]
 	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+addr)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = who.dir, log, log
-	process, err := spawn("prometheus", cmd)
+	cmd.Dir = who.dir
+	process, err := harness.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := process.stop(stopTime); err != nil || t.Failed() {
-			t.Logf("prometheus: %v\n%s", err, log)
+		if _, err := process.Stop(stopTime); err != nil || t.Failed() {
+			t.Logf("prometheus: %v\n%s", err, process.Output())
 		}
 	})
 	return prometheus(addr)

@@ -5,18 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
@@ -24,13 +23,13 @@ import (
 // ownCluster is formed by hand, command by command, as the manual tells operators and custodians.
 type ownCluster struct {
 	cluster
-	servers map[string]*child
+	servers map[string]*harness.Process
 	// environments of servers differ in nothing.
 	env  []string
 	docs []nodeConfig // as first written
 }
 
-// carolsPhrase protects one of the identities; the others are in clear.
+// carolsPhrase protects one of the identities after protectCarol; the others are in clear.
 const carolsPhrase = "correct horse battery staple"
 
 // custodians of an own cluster; two of them unseal it.
@@ -70,7 +69,7 @@ func unplanned(t *testing.T) *ownCluster {
 	dir := t.TempDir()
 	c := &ownCluster{
 		cluster: cluster{dir: dir, secrets: filepath.Join(dir, "secrets"), said: &transcript{}},
-		servers: map[string]*child{}, env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir},
+		servers: map[string]*harness.Process{}, env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir},
 	}
 	c.admin = caller{env: map[string]string{"PATH": os.Getenv("PATH"), "HOME": dir}, said: c.said}
 	if err := os.Mkdir(c.secrets, 0o700); err != nil {
@@ -148,6 +147,11 @@ type bind struct {
 
 func (doc nodeConfig) write(t *testing.T, n *member) {
 	t.Helper()
+	if !doc.Witness && doc.HSM.Type == "" && doc.HSM.Soft.IsZero() { // the nodes of conclave dev keep the default cost
+		if err := doc.HSM.Soft.Encode(map[string]map[string]int{"argon2": {"passes": 1, "memory_kib": 64, "threads": 1}}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	b, err := yaml.Marshal(doc)
 	if err == nil {
 		err = errors.Join(os.MkdirAll(n.dir, 0o700), os.WriteFile(n.config(), b, 0o600))
@@ -210,11 +214,17 @@ func (c *ownCluster) joinRest(t *testing.T) {
 
 func (c *cluster) custodian(name string) string { return filepath.Join(c.secrets, name+".custodian") }
 
+// protectCarol makes the genesis give Carol's identity a passphrase. Few tests do, because every use of it takes over a second of CPU.
+func (c *cluster) protectCarol(t *testing.T) {
+	t.Helper()
+	c.secret(t, "carol.pass", carolsPhrase)
+}
+
 // as are the flags with which a custodian opens the own identity.
 func (c *cluster) as(name string) []string {
 	args := []string{"--identity", c.custodian(name)}
-	if name == "carol" {
-		args = append(args, "--passphrase-file", filepath.Join(c.secrets, "carol.pass"))
+	if _, err := os.Stat(filepath.Join(c.secrets, name+".pass")); err == nil {
+		args = append(args, "--passphrase-file", filepath.Join(c.secrets, name+".pass"))
 	}
 	return args
 }
@@ -234,7 +244,6 @@ func move(t *testing.T, from, to string) {
 // genesis opens the ceremony, and runs each custodian's part as a process of its own, side by side, each with another node.
 func (c *ownCluster) genesis(t *testing.T) {
 	t.Helper()
-	c.secret(t, "carol.pass", carolsPhrase)
 	desk := c.admin
 	desk.dir = t.TempDir()
 	desk.ok(t, manualtest.Says(t, "manual-setup.md", "ceremony invite")...)
@@ -275,34 +284,24 @@ func (c *ownCluster) unseal(t *testing.T, names ...string) {
 // start starts a node's server; its log and pid lie in its folder.
 func (c *ownCluster) start(t *testing.T, n *member) {
 	t.Helper()
-	log, err := os.OpenFile(filepath.Join(n.dir, "server.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
 	args := manualtest.Says(t, "manual-setup.md", "server --config n2.yaml", "n2.yaml", n.config())
 	if slices.Index(c.nodes, n) == 0 {
 		args = manualtest.Says(t, "manual-setup.md", "server --config n1.yaml", "n1.yaml", n.config())
 	}
-	cmd := exec.Command(cmp.Or(n.program, program), args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = c.env, log, log
-	s, err := spawn("conclave server "+n.id, cmd)
+	cmd := harness.Shell{Env: c.env}.Command(cmp.Or(n.program, program), args...)
+	s, err := harness.StartLogged(cmd, filepath.Join(n.dir, "server.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.servers[n.id] = s
-	if err := os.WriteFile(filepath.Join(n.dir, "pid"), []byte(strconv.Itoa(cmd.Process.Pid)), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(n.dir, "pid"), []byte(strconv.Itoa(s.Pid())), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func (c *ownCluster) stop(t *testing.T, n *member) {
 	t.Helper()
-	s := c.servers[n.id]
-	if err := s.signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code, err := s.ended(stopTime); err != nil || code != 0 {
+	if code, err := c.servers[n.id].Stop(stopTime); err != nil || code != 0 {
 		t.Errorf("%s after SIGTERM: exit %d, %v", n.id, code, err)
 	}
 }
@@ -346,7 +345,7 @@ func (c *ownCluster) endAll(t *testing.T) {
 			b, _ := os.ReadFile(filepath.Join(n.dir, "server.log"))
 			t.Logf("%s: the end of its log:\n%s", n.id, b[max(0, len(b)-1500):])
 		}
-		if err := s.stop(stopTime); err != nil {
+		if _, err := s.Stop(stopTime); err != nil {
 			t.Error(err)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // TestSearchFindsWhatIsPlanted: a search that finds nothing means something only if it finds what is there.
@@ -27,6 +29,13 @@ func TestSearchFindsWhatIsPlanted(t *testing.T) {
 		if hits := c.hits(t, canaries); len(hits) != 1 || !strings.HasPrefix(hits[0], path) {
 			t.Errorf("planted as %s: %q", name, hits)
 		}
+	}
+}
+
+func TestSearchFindsASecretThatEndsInZeros(t *testing.T) {
+	secret := []byte("ends in two zeros\x00\x00")
+	if found(append(secret, make([]byte, 100)...), []canary{{"the planted", secret}}) == "" {
+		t.Error("it is not found before the unused part of a file")
 	}
 }
 
@@ -81,14 +90,14 @@ func TestSearchLooksEverywhere(t *testing.T) {
 	if _, err := cmd.StdinPipe(); err != nil { // it reads until the test is over
 		t.Fatal(err)
 	}
-	p, err := spawn("a process that says too much", cmd)
+	p, err := harness.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = p.stop(stopTime) })
+	t.Cleanup(func() { _, _ = p.Stop(stopTime) })
 	// A process has no command line nor environment for a moment after its start: the kernel fills them in last.
 	eventually(t, stopTime, "the process's first word", func() error {
-		if p.out.String() == "" {
+		if p.Stdout() == "" {
 			return errors.New("it has said nothing yet")
 		}
 		return nil

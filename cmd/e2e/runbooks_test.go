@@ -108,7 +108,7 @@ func (c *ownCluster) upgraded(t *testing.T, old string) {
 	c.stop(t, first)
 	first.program = old
 	c.start(t, first)
-	if code, err := c.servers[first.id].ended(30 * time.Second); err != nil || code == 0 {
+	if code, err := c.servers[first.id].Wait(30 * time.Second); err != nil || code == 0 {
 		t.Errorf("the old release at the new level: exit %d, %v", code, err)
 	}
 	if log, err := os.ReadFile(filepath.Join(first.dir, "server.log")); err != nil || !strings.Contains(string(log), "upgrade this node") {
@@ -140,7 +140,8 @@ func (c *ownCluster) joined(t *testing.T, n *member) {
 // lose ends a node like fire does.
 func (c *ownCluster) lose(t *testing.T, n *member) {
 	t.Helper()
-	if err := errors.Join(c.servers[n.id].stop(stopTime), os.RemoveAll(n.data())); err != nil {
+	_, stopped := c.servers[n.id].Stop(stopTime)
+	if err := errors.Join(stopped, os.RemoveAll(n.data())); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
@@ -77,7 +78,7 @@ func TestAllProtectionLevelsInOneCluster(t *testing.T) {
 
 	for _, n := range c.nodes {
 		n.signal(t, syscall.SIGKILL)
-		if _, err := c.servers[n.id].ended(stopTime); err != nil {
+		if _, err := c.servers[n.id].Wait(stopTime); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -224,18 +225,18 @@ func tpm2PKCS11(t *testing.T, label, pin string) (module string, env []string) {
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "DBUS_SESSION_BUS_ADDRESS=" + bus, "TPM2TOOLS_TCTI=" + tcti, "TPM2_PKCS11_TCTI=" + tcti,
 		"TPM2_PKCS11_STORE=" + dir, "TPM2_PKCS11_BACKEND=esysdb", "TSS2_FAPICONF=" + filepath.Join(dir, "none"),
 	}
-	daemon := func(args ...string) *child {
-		process, err := spawn(args[0], toolCommand(env, args...))
+	daemon := func(args ...string) *harness.Process {
+		process, err := harness.Start(toolCommand(env, args...))
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = process.stop(stopTime) })
+		t.Cleanup(func() { _, _ = process.Stop(stopTime) })
 		return process
 	}
 	dbus := daemon("dbus-daemon", "--session", "--nofork", "--print-address", "--address", bus)
 	eventually(t, time.Minute, "the bus listens", func() error {
-		if dbus.out.String() == "" {
-			return fmt.Errorf("it has printed no address: %s", dbus.err)
+		if dbus.Stdout() == "" {
+			return fmt.Errorf("it has printed no address: %s", dbus.Stderr())
 		}
 		return nil
 	})

@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
@@ -46,7 +47,7 @@ type collector struct {
 	dir      string
 	settings string // of a node that sends to it, from the manual
 	down     atomic.Bool
-	chat     output
+	chat     harness.Buffer
 
 	mu     sync.Mutex
 	events []ocsfEvent // with repeats
@@ -172,7 +173,7 @@ func TestSIEM(t *testing.T) {
 		})
 	}
 	size := c.admin.field(t, "log_size", "status")
-	kill9(c.servers[n.id])
+	c.servers[n.id].Kill()
 	r.down.Store(false)
 	c.start(t, n)
 	c.back(t)
@@ -192,8 +193,8 @@ func TestSIEM(t *testing.T) {
 		return nil
 	})
 	c.stop(t, n)
-	if said := c.servers[n.id].err.String(); strings.Contains(said, "secret-") {
-		t.Errorf("a secret is in the node's log: %s", said)
+	if said := c.servers[n.id].Output(); said == "" || strings.Contains(said, "secret-") {
+		t.Errorf("the node's log is empty, or a secret is in it: %s", said)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	feeds "github.com/conclave-vault/conclave/vault/feed"
@@ -25,7 +26,7 @@ import (
 
 // rsyslog is a real receiver, set up as the manual says.
 type rsyslog struct {
-	*child
+	*harness.Process
 	dir      string
 	settings string // of a node that sends to it
 }
@@ -50,22 +51,17 @@ func newRsyslog(t *testing.T) *rsyslog {
 	}
 	r.start(t)
 	t.Cleanup(func() {
-		kill9(r.child)
-		t.Logf("rsyslogd: %s", r.err)
+		r.Kill()
+		t.Logf("rsyslogd: %s", r.Stderr())
 	})
 	return r
 }
 
 func (r *rsyslog) start(t *testing.T) {
 	var err error
-	if r.child, err = spawn("rsyslogd", exec.Command("/usr/sbin/rsyslogd", "-n", "-iNONE", "-f", filepath.Join(r.dir, "conf"))); err != nil {
+	if r.Process, err = harness.Start(exec.Command("/usr/sbin/rsyslogd", "-n", "-iNONE", "-f", filepath.Join(r.dir, "conf"))); err != nil {
 		t.Fatalf("%v; install rsyslog and rsyslog-gnutls", err)
 	}
-}
-
-func kill9(c *child) {
-	_ = c.signal(syscall.SIGKILL)
-	<-c.done
 }
 
 // syslogLine may begin with the stump of a line that a kill cut off.
@@ -131,15 +127,15 @@ func TestSyslog(t *testing.T) {
 	}
 
 	// The kernel of a stopped process takes all that is written. The refusal takes longer than settling does.
-	_ = r.signal(syscall.SIGSTOP)
-	eventually(t, time.Minute, "rsyslogd stops", func() error { return stopped(r.cmd.Process.Pid) })
+	_ = r.Signal(syscall.SIGSTOP)
+	eventually(t, time.Minute, "rsyslogd stops", func() error { return harness.Paused(r.Pid()) })
 	c.admin.ok(t, sign("standard")...)
 	const reason = `"} 40 <109>1 - m1 conclave - event - {"é\`
 	c.admin.ok(t, "key", "suspend", "low", "--reason", reason)
 	if o := c.admin.run(t, append(sign("watched"), "--timeout", "4s")...); o.code == 0 {
 		t.Errorf("signed without a receiver: %s", o)
 	}
-	kill9(r.child)
+	r.Kill()
 	warns(true)
 	c.admin.ok(t, sign("standard")...)
 	r.start(t)
@@ -148,9 +144,9 @@ func TestSyslog(t *testing.T) {
 	c.admin.ok(t, sign("watched")...)
 
 	// Both die, and the node comes back sealed.
-	kill9(r.child)
+	r.Kill()
 	c.admin.ok(t, "key", "rotate", "standard")
-	kill9(c.servers[n.id])
+	c.servers[n.id].Kill()
 	c.start(t, n)
 	c.back(t)
 	for _, url := range []string{"https://" + n.api + "/api/v1/keys", "http://" + n.api, "http://" + c.docs[0].Cluster.Bind} {

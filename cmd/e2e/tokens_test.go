@@ -37,11 +37,10 @@ func demandedIndex(t *testing.T, c *devCluster) {
 	}
 }
 
-// TestReadYourOwnWrites rotates keys through one node and signs through the others at once. A rotation is no restriction, so it
+// readYourOwnWrites rotates keys through one node and signs through the others at once. A rotation is no restriction, so it
 // is acknowledged before every node has it, and a node that has not signs with the version before: only the token keeps it from
-// answering. It is not parallel: it pauses a node.
-func TestReadYourOwnWrites(t *testing.T) {
-	c := dev(t)
+// answering.
+func readYourOwnWrites(t *testing.T, c *devCluster) {
 	var nodes []*client.Client
 	for _, n := range c.nodes {
 		nodes = append(nodes, c.sdk(t, c.admin, n.api))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -125,7 +126,7 @@ func killOne(t *testing.T, c *devCluster, n *member, role string, writers []*wri
 	killed := time.Now()
 	n.signal(t, syscall.SIGKILL)
 	eventually(t, 60*time.Second, n.id+" is started again", func() error {
-		if pid, err := n.pid(); err != nil || pid == before || !alive(pid, n.dir) {
+		if pid, err := n.pid(); err != nil || pid == before || !harness.Alive(pid, n.dir) {
 			return fmt.Errorf("pid %d, %w", pid, err)
 		}
 		return nil

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // isolatedVariable marks the process that Isolated has started.
@@ -23,27 +25,31 @@ func Isolated(t *testing.T, tools ...string) bool {
 		if all, err := net.Interfaces(); err != nil || len(all) != 1 || all[0].Flags&net.FlagLoopback == 0 {
 			t.Fatalf("the namespace must have only loopback: %v, %v", all, err)
 		}
-		if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-			t.Fatalf("starting loopback: %v\n%s", err, out)
+		if _, err := (harness.Shell{}).Output(t.Context(), "ip", "link", "set", "lo", "up"); err != nil {
+			t.Fatalf("starting loopback: %v", err)
 		}
 		return true
 	}
-	fetch := exec.Command("go", "list", "-deps", "./cmd/conclave")
-	fetch.Dir = Root()
-	if out, err := fetch.CombinedOutput(); err != nil {
-		t.Fatalf("fetching modules: %v\n%s", err, out)
+	program, err := harness.Program(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
 	for _, name := range tools {
 		Tool(t, name)
 	}
-	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")
-	again.Env = append(os.Environ(), isolatedVariable+"=1")
+	again := harness.Shell{}.With(isolatedVariable+"=1", harness.ProgramVariable+"="+program).
+		Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")
 	again.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL,
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 	}
-	if out, err := again.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
-		t.Fatalf("in its network namespace: %v\n%s", err, out)
+	p, err := harness.Start(again)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Kill)
+	if code, err := p.Wait(21 * time.Minute); err != nil || code != 0 || !strings.Contains(p.Stdout(), "--- PASS: "+t.Name()+" ") {
+		t.Fatalf("in its network namespace: exit %d, %v\n%s", code, err, p.Output())
 	}
 	return false
 }

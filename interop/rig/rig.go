@@ -7,14 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 )
 
 // patience bounds every wait. It is long, because compilers may share the machine.
@@ -23,13 +23,12 @@ const patience = 2 * time.Minute
 // Root is the top of the checkout.
 func Root() string { return root }
 
-// root is found from the directory of the tested package, before a test can leave it.
 var root = func() string {
-	dir, err := os.Getwd()
+	dir, err := harness.Root()
 	if err != nil {
 		panic(err)
 	}
-	return dir[:strings.LastIndex(dir+"/", "/interop/")]
+	return dir
 }()
 
 // building is held while a tool is built: tests that run side by side would each compile all of it.
@@ -48,10 +47,8 @@ func Tool(t testing.TB, name string) string {
 	program := filepath.Join(Root(), ".cache", "interop", name)
 	_, tool, _ := strings.Cut(string(mod), "\ntool ")
 	tool, _, _ = strings.Cut(tool, "\n")
-	build := exec.Command("go", "build", "-o", program, tool)
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building %s: %v\n%s", name, err, out)
+	if _, err := (harness.Shell{Dir: dir, Limit: time.Hour}).Output(t.Context(), "go", "build", "-o", program, tool); err != nil {
+		t.Fatalf("building %s: %v", name, err)
 	}
 	return program
 }
@@ -59,13 +56,7 @@ func Tool(t testing.TB, name string) string {
 // Eventually polls until try returns nil.
 func Eventually(t testing.TB, what string, try func() error) {
 	t.Helper()
-	deadline, tick := time.Now().Add(patience), time.NewTicker(100*time.Millisecond)
-	defer tick.Stop()
-	for err := try(); err != nil; err = try() {
-		if now := <-tick.C; now.After(deadline) {
-			t.Fatalf("waiting for %s: %v", what, err)
-		}
-	}
+	harness.Eventually(t, patience, "waiting for "+what, try)
 }
 
 // Cluster is one of `conclave dev`. Its shell is an administrator's.
@@ -82,15 +73,13 @@ type Node struct {
 	dir     string
 }
 
-// Start builds the program and starts a cluster; args go to `conclave dev`.
+// Start starts a cluster of the program under test; args go to `conclave dev`.
 func Start(t testing.TB, args ...string) *Cluster {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "dev")
-	program := filepath.Join(filepath.Dir(dir), "conclave")
-	build := exec.Command("go", "build", "-o", program, "./cmd/conclave")
-	build.Dir = Root()
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building conclave: %v\n%s", err, out)
+	program, err := harness.Program(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
 	c := &Cluster{Shell: NewShell(t), CACert: filepath.Join(dir, "dev-secrets", "ca.crt")}
 	dev := c.Background(t, "exec "+program+" dev --dir "+dir+" "+strings.Join(args, " "))
@@ -156,20 +145,15 @@ func (c *Cluster) Leader(t testing.TB) (leader Node) {
 // Signal sends a signal to the node's process. One that was killed is started again after five seconds; one that was stopped goes on when the test ends.
 func (n Node) Signal(t testing.TB, s syscall.Signal) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(n.dir, "pid"))
-	if err != nil {
-		t.Fatal(err)
+	pid, err := harness.ReadPid(n.dir)
+	if err == nil {
+		err = harness.Send(pid, n.dir, s)
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil {
-		t.Fatal(err)
-	}
-	process, _ := os.FindProcess(pid) // it holds on to this very process
-	if err := process.Signal(s); err != nil {
 		t.Fatalf("%s: %v", n.ID, err)
 	}
 	if s == syscall.SIGSTOP {
-		t.Cleanup(func() { _ = process.Signal(syscall.SIGCONT) })
+		t.Cleanup(func() { _ = harness.Send(pid, n.dir, syscall.SIGCONT) })
 	}
 }
 

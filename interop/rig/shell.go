@@ -1,15 +1,12 @@
 package rig
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -92,15 +90,19 @@ func (s *Shell) Try(script string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	cmd := s.command(ctx, fmt.Sprintf("exec >%[1]s/out 2>%[1]s/err\n%s\nenv -0 >%[1]s/env", dir, script))
-	if err := cmd.Start(); err != nil {
+	cmd := s.command(fmt.Sprintf("exec >%[1]s/out 2>%[1]s/err\n%s\nenv -0 >%[1]s/env", dir, script))
+	p, err := harness.Start(cmd)
+	if err != nil {
 		return "", err
 	}
-	err = cmd.Wait()
-	if syscall.Kill(-cmd.Process.Pid, 0) == nil {
-		s.jobs = append(s.jobs, cmd.Process.Pid)
+	code, err := p.Wait(patience)
+	if err != nil {
+		p.Kill()
+	} else if code != 0 {
+		err = &exec.ExitError{ProcessState: cmd.ProcessState}
+	}
+	if syscall.Kill(-p.Pid(), 0) == nil {
+		s.jobs = append(s.jobs, p.Pid())
 	}
 	read := func(name string) string {
 		b, _ := os.ReadFile(filepath.Join(dir, name))
@@ -116,9 +118,9 @@ func (s *Shell) Try(script string) (string, error) {
 	return read("out"), nil
 }
 
-func (s *Shell) command(ctx context.Context, script string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.at, slices.Clone(s.env), &syscall.SysProcAttr{Setpgid: true}
+func (s *Shell) command(script string) *exec.Cmd {
+	cmd := harness.Shell{Dir: s.at, Env: s.env}.Command("bash", "-e", "-o", "pipefail", "-c", script)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
 }
 
@@ -141,48 +143,35 @@ func (s *Shell) lookup(name string) string {
 // Process is a command in the background.
 type Process struct {
 	Stop func() // with SIGTERM, and waits; the end of the test does it too
-	mu   sync.Mutex
-	out  bytes.Buffer
+	out  harness.Buffer
 }
 
 // Background starts a command and does not wait. Begin it with exec, so that Stop reaches the program.
 func (s *Shell) Background(t testing.TB, script string) *Process {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
 	s.mu.Lock()
-	p, cmd := &Process{}, s.command(ctx, script)
+	p, cmd := &Process{}, s.command(script)
 	s.mu.Unlock()
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p, p, 15*time.Second
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	p.Stop = sync.OnceFunc(func() {
-		cancel()
-		_ = cmd.Wait() // it was told to end
-	})
+	cmd.Stdout, cmd.Stderr = p, p // one pipe keeps the order of the two streams
+	process, err := harness.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Stop = func() { _, _ = process.Stop(15 * time.Second) } // if it takes longer, it is killed
 	t.Cleanup(func() {
 		if p.Stop(); t.Failed() {
 			out := p.Output()
 			t.Logf("%s:\n%s", script, out[max(0, len(out)-800):])
 		}
 	})
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
 	return p
 }
 
 // Write implements io.Writer.
-func (p *Process) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.out.Write(b)
-}
+func (p *Process) Write(b []byte) (int, error) { return p.out.Write(b) }
 
 // Output is what it has printed so far, on both streams.
-func (p *Process) Output() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.out.String()
-}
+func (p *Process) Output() string { return p.out.String() }
 
 // Page is a page of the manual whose commands run in a shell.
 type Page struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -77,7 +78,7 @@ func (c *containers) signsEverywhere(t *testing.T) {
 			t.Errorf("%s was asked for a signature and %q gave it", n, got)
 		}
 		sign := signing(t, c.at(t, n), n, paymentKey)
-		eventually(t, serveWithin, n+" signs", func() error { return bounded(t, 2*time.Second, sign) })
+		harness.Eventually(t, serveWithin, n+" signs", func() error { return bounded(t, 2*time.Second, sign) })
 	}
 }
 
@@ -134,7 +135,7 @@ func (c *containers) cutOff(t *testing.T) {
 	}
 	suspended := time.Now()
 	d := lease.Default().D
-	eventually(t, d+2*quiet, lost+" was watched for long enough", func() error {
+	harness.Eventually(t, d+2*quiet, lost+" was watched for long enough", func() error {
 		if since := time.Since(cut); since < d+quiet {
 			return fmt.Errorf("only %s", since)
 		}
@@ -228,7 +229,7 @@ func (c *containers) sealedButThere(t *testing.T, which ...string) {
 		c.health(t, n, "unsealed", kind.ExitSealed)
 		c.exits(t, kind.ExitSealed, "echo hello | conclave sign "+paymentKey+" --addr "+c.api[n])
 	}
-	eventually(t, serveWithin, strings.Join(which, ", ")+" take part", func() error {
+	harness.Eventually(t, serveWithin, strings.Join(which, ", ")+" take part", func() error {
 		s, err := c.status(t.Context(), api)
 		if err != nil {
 			return err
@@ -262,7 +263,7 @@ func (c *containers) allRestart(t *testing.T) {
 		c.health(t, n, "serving", kind.ExitOK)
 	}
 	api := c.at(t, nodes...)
-	eventually(t, serveWithin, "equal digests", func() error {
+	harness.Eventually(t, serveWithin, "equal digests", func() error {
 		s, err := c.status(t.Context(), api)
 		if err != nil {
 			return err

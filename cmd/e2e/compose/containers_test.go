@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -29,7 +30,7 @@ type containers struct {
 	wan                  string // the first three bytes of its addresses
 	api                  map[string]string
 	settings             []string
-	said                 []outcome // what the manual's commands printed, to be searched for secrets
+	said                 []harness.Result // what the manual's commands printed, to be searched for secrets
 }
 
 // begin picks names that nobody has and promises to leave nothing behind. It starts nothing.
@@ -89,10 +90,10 @@ func freeNetwork(t *testing.T) string {
 // end takes everything away and looks that it is gone.
 func (c *containers) end(t *testing.T) {
 	if t.Failed() {
-		t.Logf("what the nodes said:\n%s", c.shell(t, "./scripts/compose.sh logs --no-color --tail 60").out)
+		t.Logf("what the nodes said:\n%s", c.shell(t, "./scripts/compose.sh logs --no-color --tail 60").Stdout)
 	}
-	if o := c.shell(t, c.drill(t, "destroy", "")); o.code != 0 {
-		t.Errorf("destroy: exit %d\n%s", o.code, o.errors)
+	if o := c.shell(t, c.drill(t, "destroy", "")); o.Code != 0 {
+		t.Errorf("destroy: exit %d\n%s", o.Code, o.Stderr)
 	}
 	if docker(t, "image", "ls", "--quiet", c.image) != "" {
 		docker(t, "image", "rm", c.image)
@@ -155,7 +156,7 @@ func (c *containers) container(t *testing.T, node string) described {
 func (c *containers) healthy(t *testing.T, which ...string) {
 	t.Helper()
 	for _, n := range which {
-		eventually(t, 45*time.Second, n+" is healthy", func() error {
+		harness.Eventually(t, 45*time.Second, n+" is healthy", func() error {
 			if d := c.container(t, n); !d.State.Running || d.State.Health.Status != "healthy" {
 				return fmt.Errorf("running %t, health %q", d.State.Running, d.State.Health.Status)
 			}
@@ -167,11 +168,11 @@ func (c *containers) healthy(t *testing.T, which ...string) {
 // health asks in the container, as the health check does, and demands an exit code.
 func (c *containers) health(t *testing.T, node, service string, code int) {
 	t.Helper()
-	eventually(t, 10*time.Second, fmt.Sprintf("health of %s, %s, exits %d", node, service, code), func() error {
+	harness.Eventually(t, 10*time.Second, fmt.Sprintf("health of %s, %s, exits %d", node, service, code), func() error {
 		o := run(t, os.Environ(), "docker", "exec", c.container(t, node).ID,
 			"/conclave", "health", "--config", "/etc/conclave/node.yaml", "--service", service)
-		if o.code != code {
-			return fmt.Errorf("exit %d: %s%s", o.code, o.out, o.errors)
+		if o.Code != code {
+			return fmt.Errorf("exit %d: %s%s", o.Code, o.Stdout, o.Stderr)
 		}
 		return nil
 	})
@@ -207,7 +208,7 @@ func (c *containers) leader(t *testing.T, among ...string) string {
 	t.Helper()
 	api := c.at(t, among...)
 	var leader string
-	eventually(t, 15*time.Second, "a leader among "+strings.Join(among, ", "), func() error {
+	harness.Eventually(t, 15*time.Second, "a leader among "+strings.Join(among, ", "), func() error {
 		s, err := c.status(t.Context(), api)
 		if err != nil {
 			return err

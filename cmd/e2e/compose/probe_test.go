@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -100,7 +101,7 @@ func (p *probe) last() (attempt, bool) {
 func (p *probe) succeeds(t *testing.T, after time.Time, within time.Duration) time.Duration {
 	t.Helper()
 	var took time.Duration
-	eventually(t, within, p.name+" succeeds again", func() error {
+	harness.Eventually(t, within, p.name+" succeeds again", func() error {
 		var last error
 		for _, a := range p.attempts() {
 			switch {

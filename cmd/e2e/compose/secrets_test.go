@@ -105,7 +105,7 @@ func (c *containers) keepsSecrets(t *testing.T) {
 	}
 	var said bytes.Buffer
 	for _, o := range c.said {
-		said.WriteString(o.out + o.errors)
+		said.WriteString(o.Stdout + o.Stderr)
 	}
 	places["what commands printed"] = said.Bytes()
 	for name, content := range c.layers(t) {

@@ -21,7 +21,7 @@ const pipeLimit = 10 * time.Second
 // Process is a child process. Its methods are safe for concurrent use.
 type Process struct {
 	cmd                  *exec.Cmd
-	stdout, stderr, both buffer
+	stdout, stderr, both Buffer
 	log                  string // the file that has the output instead, if any
 	logStart             int    // how many bytes of that file earlier processes wrote
 	done                 chan struct{}
@@ -170,19 +170,19 @@ func (p *Process) Await(ctx context.Context, within time.Duration, text string) 
 // Tail returns as much of the end of a log as belongs in an error message.
 func Tail(log string) string { return log[max(0, len(log)-2000):] }
 
-// buffer can be read while a process writes to it.
-type buffer struct {
+// Buffer collects text. One goroutine can read it while others write.
+type Buffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *Buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.Write(p)
 }
 
-func (b *buffer) String() string {
+func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.String()
