@@ -17,7 +17,8 @@ func TestCampaign(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := settings{binary: binary, dir: t.TempDir(), nodes: 3, length: 12 * time.Second, faults: 3, calm: 20, seed: seed.Of(t)}
+	kinds := []string{cutName, "leader killed", "a node paused at work", "one way lost", "a node removed and come again"}
+	s := settings{binary: binary, dir: t.TempDir(), nodes: 3, only: strings.Join(kinds, ","), faults: len(kinds), calm: 20, seed: seed.Of(t)}
 	s.untilViolation = true // which must not stop a correct program
 	r := run(t.Context(), s)
 	var out strings.Builder
@@ -25,6 +26,9 @@ func TestCampaign(t *testing.T) {
 	t.Log("\n" + out.String())
 	if r.failed() || !strings.HasSuffix(out.String(), "\nviolations: 0\nacknowledged writes lost: 0\n") {
 		t.Error("the campaign failed")
+	}
+	if len(r.h.faults) != len(kinds) {
+		t.Errorf("it played %v, and not each of %q", r.h.faults, kinds)
 	}
 	looked := r.h.amount([]*node{{id: "m1"}, {id: "m2"}, {id: "m3"}})
 	looked.judged, looked.states = r.order.judged, r.states
@@ -127,6 +131,20 @@ func TestEqualSeedsGiveEqualFaults(t *testing.T) {
 	}
 	if first := dealt(1, 0); !slices.Equal(first, dealt(1, 3)) || slices.Equal(first, dealt(2, 0)) {
 		t.Errorf("the seed alone does not decide these faults: %q", first)
+	}
+}
+
+func TestADeckHasEveryKindBeforeAnyRepeats(t *testing.T) {
+	var dealt []string
+	for one := range deal(seed.Of(t), []fault{{name: "a", often: 3}, {name: "b", often: 1}}) {
+		if dealt = append(dealt, one.name); len(dealt) == 8 {
+			break
+		}
+	}
+	for hand := range slices.Chunk(dealt, 4) {
+		if got := strings.Join(hand, ""); got != "abaa" && got != "baaa" {
+			t.Errorf("dealt %q", dealt)
+		}
 	}
 }
 

@@ -133,17 +133,18 @@ func (f *faults) play(ctx context.Context, one fault) error {
 	return errors.Join(err, f.c.serving(ctx, recoverTime))
 }
 
-// deal yields the faults of shuffled decks without end. Each has its own dice for its victim and its times, so what the cluster does in
-// one fault does not change the next.
+// deal yields the faults of shuffled decks without end. Every kind comes once before any comes again, so that a short campaign with a
+// fixed seed meets many. Each fault has its own dice for its victim and its times, so the cluster's behaviour does not change the next.
 func deal(from uint64, deck []fault) iter.Seq2[fault, *rand.Rand] {
 	return func(yield func(fault, *rand.Rand) bool) {
-		var all []fault
-		for _, one := range deck {
-			all = append(all, slices.Repeat([]fault{one}, one.often)...)
-		}
-		for dice := seed.Stream(from, "faults"); ; {
-			dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-			for _, one := range all {
+		dice := seed.Stream(from, "faults")
+		for left := []fault(nil); ; left = slices.DeleteFunc(left, func(one fault) bool { return one.often == 0 }) {
+			if len(left) == 0 {
+				left = slices.Clone(deck)
+			}
+			dice.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
+			for i, one := range left {
+				left[i].often--
 				if !yield(one, seed.Stream(dice.Uint64(), one.name)) {
 					return
 				}
