@@ -56,6 +56,16 @@ func (m Manifest) InRoster() bool {
 // Format is the number of the layout of backups.
 const Format = 1
 
+// verifiableLevel is the highest feature_level in the manifest of a whole backup. `backup save` verifies the file that it has saved, and
+// release 0.3 refuses a higher number there. A backup of a later level has that level in state_feature_level, which only a restore checks.
+// Increments and files of restrictions always have their true level in feature_level: no client saves them.
+const verifiableLevel = 2
+
+// Restorable returns nil unless the state belongs to a newer release. Such a backup can still be verified. ErrBackup.
+func (m Manifest) Restorable() error {
+	return release.Check(ErrBackup, "the backup is at feature level", m.Level, fsm.FeatureLevel)
+}
+
 // maxManifest is above the largest chain of rosters that fsm accepts: 1000 versions with 64 nodes and 16 custodians each.
 const maxManifest = 64 << 20
 
@@ -63,6 +73,7 @@ const maxManifest = 64 << 20
 type manifestText struct {
 	Format     int          `json:"conclave_backup"`
 	Level      uint32       `json:"feature_level,omitempty"`
+	StateLevel uint32       `json:"state_feature_level,omitempty"`
 	Cluster    string       `json:"cluster"`
 	Epoch      uint32       `json:"epoch"`
 	Index      uint64       `json:"index"`
@@ -143,6 +154,9 @@ func (m Manifest) encode() ([]byte, error) {
 			}
 		}),
 	}
+	if m.Since == 0 && m.Level > verifiableLevel {
+		t.Level, t.StateLevel = verifiableLevel, m.Level
+	}
 	if m.IsIncrement() {
 		t.Base = hex.EncodeToString(m.Base[:])
 	}
@@ -171,7 +185,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 		return Manifest{}, fmt.Errorf("%w: the digest of its state is malformed", ErrBackup)
 	}
 	m := Manifest{
-		Level:   t.Level,
+		Level:   max(t.Level, t.StateLevel),
 		Cluster: t.Cluster, Epoch: t.Epoch, Index: t.Index, Time: t.Time, Written: t.Written, Node: t.Node, Alone: t.Alone, Identity: t.Identity, Software: t.Software,
 		Digest: [32]byte(digest), Checkpoint: t.Checkpoint, First: t.First, Since: t.Since, Algorithms: t.Algorithms,
 		Master: fsm.Master{Generation: t.Master.Generation, Threshold: t.Master.Threshold, Commitments: t.Master.Commitments, Check: t.Master.Check, Backup: t.Master.Backup},

@@ -69,6 +69,9 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 		return nil, fmt.Errorf("%s contains only the revocations since a backup: pass it with --log, and pass the backup as the argument",
 			path)
 	}
+	if err := r.saved.Restorable(); err != nil { // before the custodians are asked
+		return nil, err
+	}
 	if !r.saved.InRoster() {
 		return nil, fmt.Errorf("node %s, which wrote %s, is not in the custodians' roster: anybody could have made it, and nothing was "+
 			"restored; use a backup that another node wrote", r.saved.Node, path)
