@@ -4,18 +4,28 @@
 # release's feature level. It then adds random sequences that mix the commands of all tests. The other build replays the transcript:
 # result, events and digest must be equal after every entry, and each build must restore the other's snapshots.
 #
-#   ./scripts/replay.sh               compare; CONCLAVE_SEED chooses other sequences, CONCLAVE_LONG=1 many more of them
+#   ./scripts/replay.sh               compare; CONCLAVE_SEED chooses other sequences, CONCLAVE_LONG=1 many more, from more tests
 #   ./scripts/replay.sh corpus FILE   have the newest release write a corpus of entries, see fsm/testdata/replay/README.md
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/test/released.sh
 
 seed=${CONCLAVE_SEED:-1}
-checks=200 mixed=600 # rapid runs a fifth of the checks, because the tests run with -short
-[ -z "${CONCLAVE_LONG:-}" ] || checks=6000 mixed=6000
 
 # These tests measure, or search through millions of states.
-skip='^(TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests)$'
+skip='TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests'
+# These apply the same few commands many thousand times, and take longer than all others together.
+repetitive='TestNothingRevokedComesBack|TestOnlyAResumptionGivesAUseBack|TestAGrantEndsWithItsCertificate|TestOneIdentityLeavesRoomForOthers'
+repetitive+='|TestOnlyTheLastUrgentRequestsAreRemembered|TestMoreRestrictionsThanTheTableHolds|TestAThiefWhoIsShutOutKeepsNoPlaces'
+
+# rapid runs a fifth of the checks, because the tests run with -short.
+if [ "${1:-}" = corpus ]; then
+  checks=600
+elif [ -n "${CONCLAVE_LONG:-}" ]; then
+  checks=6000 mixed=6000
+else
+  checks=100 mixed=600 skip+="|$repetitive"
+fi
 
 # The paths are the same in every run, so that Go's build cache recognises the packages.
 work=$PWD/.cache/replay
@@ -39,11 +49,11 @@ build_release() {
 }
 
 # run SIDE FLAG...
-run() { (cd "$work/$1/fsm" && ../fsm.test -test.timeout 1h "${@:2}"); }
+run() { (cd "$work/$1/fsm" && GOGC=400 ../fsm.test -test.timeout 1h "${@:2}"); }
 
 # record SIDE FILE FLAG...: the tests must pass, or they would have stopped short of what they are meant to reach.
 record() {
-  run "$1" -test.short -test.skip "$skip" -rapid.seed "$seed" -rapid.checks "$checks" -rapid.nofailfile \
+  run "$1" -test.short -test.skip "^($skip)\$" -rapid.seed "$seed" -rapid.checks "$checks" -rapid.nofailfile \
     -record "$2" -record.level "$level" -record.seed "$seed" "${@:3}"
 }
 
@@ -53,7 +63,7 @@ if [ "${1:-}" = corpus ]; then
   read -r number commit level < <(newest_release)
   build_release
   mkdir -p "${file%/*}"
-  checks=600 record "$number" "$file" -record.corpus
+  record "$number" "$file" -record.corpus
   exit
 fi
 

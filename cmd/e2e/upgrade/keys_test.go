@@ -17,14 +17,15 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// algorithms are all that the release has.
+// algorithms are those of every release, with RSA in one size. The larger sizes take seconds to generate, and
+// TestWhatAReleaseStoredOpens in cmd/conclave uses them.
 var algorithms = strings.Fields(`aes-128-gcm aes-256-gcm hmac-sha256 hmac-sha384 hmac-sha512
-	ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 ed25519 rsa-2048 rsa-3072 rsa-4096 rsa-2048-oaep rsa-3072-oaep rsa-4096-oaep
+	ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 ed25519 rsa-2048 rsa-2048-oaep
 	ecdh-p256 ecdh-x25519 ml-dsa-44 ml-dsa-65 ml-dsa-87 ml-kem-768`)
 
 // softHSMAlgorithms are those that the release can use on SoftHSM 2.6. A later SoftHSM may add some.
 var softHSMAlgorithms = strings.Fields(`aes-128-gcm aes-256-gcm hmac-sha256 hmac-sha384 hmac-sha512
-	ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 rsa-2048 rsa-3072 rsa-4096 ecdh-p256`)
+	ecdsa-p256 ecdsa-p384 ecdsa-p521 ecdsa-secp256k1 rsa-2048 ecdh-p256`)
 
 var message = []byte("written before the upgrade")
 
