@@ -1,2 +1,2 @@
-// Package migrate tests conclave migrate against the real release f15aee9, which it builds from git history.
+// Package migrate tests conclave migrate against the real release 0.1, which it builds from git history.
 package migrate

@@ -4,27 +4,29 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
 )
 
-// TestMigration follows conclave help migrate on a three-node cluster that release f15aee9 has just written.
+// longLimit bounds the steps that take minutes on a busy machine: filling a cluster, and compiling and running the old tests.
+const longLimit = 20 * time.Minute
+
+// TestMigration follows conclave help migrate on a three-node cluster that release 0.1 has just written.
 func TestMigration(t *testing.T) {
 	formerProgram, err := releases.Unnumbered.Program(t.Context())
 	must(t, err)
-	program := filepath.Join(t.TempDir(), "conclave")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../conclave").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	program, err := harness.Program(t.Context())
+	must(t, err)
 	// Node n1 has a snapshot and later entries, and n3 has no snapshot.
 	for token, from := range map[string]string{"soft": "n3", "softhsm": "n1"} {
 		t.Run(token, func(t *testing.T) {
@@ -61,11 +63,9 @@ var nodes = []string{"n1", "n2", "n3"}
 func fill(t *testing.T, formerProgram, program, token, from string) *migration {
 	t.Helper()
 	dir := t.TempDir()
-	script := exec.CommandContext(t.Context(), "testdata/fill.sh", formerProgram, filepath.Join(dir, "old"), token)
-	if out, err := script.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	s := shell{t: t, dir: dir}
+	_, err := harness.Shell{Limit: longLimit}.Output(t.Context(), "testdata/fill.sh", formerProgram, filepath.Join(dir, "old"), token)
+	must(t, err)
+	s := newShell(t, dir)
 	addresses := s.ok(`jq -j '[.items[].addr] | join(",")' old/said/nodes.json`)
 	s = as(s, "admin").with("CONCLAVE_CACERT=old/identities/ca.crt", "CONCLAVE_ADDR="+addresses)
 	s.ok(`sed -E "s#(data_dir: |file: )#\1` + from + `/#" old/` + from + `/node.yaml > old/n1.yaml`)
@@ -129,7 +129,7 @@ func (m *migration) formerFiles() string {
 // migrate is steps 2 to 4. Carol does not answer, and unseals all the same.
 func (m *migration) migrate() {
 	m.next.ok(m.page.Command("migrate"))
-	q, err := epoch.ParseRequest(read(m.t, filepath.Join(m.next.dir, "request.txt")))
+	q, err := epoch.ParseRequest(read(m.t, filepath.Join(m.next.Dir, "request.txt")))
 	must(m.t, err)
 	answer := m.page.Command("custodian answer") + " --give-up n1,n2,n3 --complete --fingerprint " + q.Node().Fingerprint().String()
 	m.next.ok(answer + alicesPassphrase)
@@ -171,7 +171,7 @@ func (m *migration) compareCatalog() {
 		s := m.next.with("FILTER=" + c.filter)
 		want, got := s.ok(`jq -S "$FILTER" old/said/`+c.said), s.ok(c.now+` | jq -S "$FILTER"`)
 		if diff := cmp.Diff(want, got); diff != "" || strings.Count(want, `"name"`) < 5 {
-			m.t.Errorf("%s (-f15aee9 +migrated):\n%s", c.said, diff)
+			m.t.Errorf("%s (-former +migrated):\n%s", c.said, diff)
 		}
 	}
 }
@@ -180,15 +180,15 @@ func (m *migration) compareCatalog() {
 // except for the differences that conclave help upgrade lists.
 func (m *migration) checkResults(s shell) {
 	checked := 0
-	for line := range strings.Lines(string(read(m.t, filepath.Join(s.dir, "old", "said", "results.jsonl")))) {
+	for line := range strings.Lines(string(read(m.t, filepath.Join(s.Dir, "old", "said", "results.jsonl")))) {
 		var r struct {
 			Kind, Key, Context string
 			Version, Exit      int
 			Input, Output      []byte
 		}
 		must(m.t, json.Unmarshal([]byte(line), &r))
-		write(m.t, filepath.Join(s.dir, "input"), r.Input)
-		write(m.t, filepath.Join(s.dir, "output"), r.Output)
+		write(m.t, filepath.Join(s.Dir, "input"), r.Input)
+		write(m.t, filepath.Join(s.Dir, "output"), r.Output)
 		text := base64.StdEncoding.EncodeToString(r.Output)
 		command := map[string]string{
 			"ciphertext":    "decrypt $KEY --in output ${CONTEXT:+--context $CONTEXT} --out got && cmp got input",
@@ -205,9 +205,9 @@ func (m *migration) checkResults(s shell) {
 		case r.Kind == "signature" && strings.HasPrefix(r.Key, "state/destroyed"): // its public key is gone
 			r.Exit = kind.ExitKeyState
 		}
-		code, _, errs := result.run("rm -f got; conclave " + command)
-		if checked++; code != r.Exit {
-			m.t.Errorf("the %s of %s, version %d: exit code %d, and it was %d: %s", r.Kind, r.Key, r.Version, code, r.Exit, errs)
+		got := result.run("rm -f got; conclave " + command)
+		if checked++; got.Code != r.Exit {
+			m.t.Errorf("the %s of %s, version %d: exit code %d, and it was %d: %s", r.Kind, r.Key, r.Version, got.Code, r.Exit, got.Stderr)
 		}
 	}
 	if checked < 80 {

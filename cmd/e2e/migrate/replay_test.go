@@ -8,7 +8,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/fsm"
@@ -31,7 +31,7 @@ type step struct {
 	Snapshot []byte
 }
 
-// recordOldTests runs the state machine tests of release f15aee9, and returns the file with everything that they applied.
+// recordOldTests runs the state machine tests of release 0.1, and returns the file with everything that they applied.
 func recordOldTests(t *testing.T) string {
 	t.Helper()
 	source, err := releases.Unnumbered.Source(t.Context())
@@ -50,11 +50,11 @@ func recordOldTests(t *testing.T) string {
 	}})
 	must(t, err)
 	write(t, filepath.Join(dir, "overlay.json"), overlay)
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-short", "-overlay", filepath.Join(dir, "overlay.json"),
+	r, err := harness.Shell{Dir: source, Limit: longLimit}.With("RECORD_TO="+filepath.Join(dir, "steps")).Run(t.Context(),
+		"go", "test", "-vet=off", "-count=1", "-short", "-overlay", filepath.Join(dir, "overlay.json"),
 		"./fsm", "-rapid.seed=1", "-rapid.checks=200", "-skip", "^Fuzz")
-	cmd.Dir, cmd.Env = source, append(os.Environ(), "RECORD_TO="+filepath.Join(dir, "steps"))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("the tests of release f15aee9: %v\n%s", err, out)
+	if err != nil || r.Code != 0 {
+		t.Fatalf("the tests of release 0.1: %v\n%s%s", err, r.Stdout, r.Stderr)
 	}
 	return filepath.Join(dir, "steps")
 }
