@@ -79,7 +79,8 @@ func split(text []byte, name string, size int) parts {
 	if json.Valid(text) {
 		return parts{text, cutJSON(text, name, size), `{"` + name + `":[`, "]}"}
 	}
-	const comments = `(?:[ \t]*(?:#.*)?\r?\n)`
+	// A comment ends at any of YAML's line breaks. If it ran on to the next LF, the items before that would be in no part.
+	const comments = `(?:[ \t]*(?:#[^\n\r\x{85}\x{2028}\x{2029}]*)?\r?\n)`
 	start := regexp.MustCompile(`^` + comments + `*(?:---` + comments + `+)?` + regexp.QuoteMeta(name) + `:` + comments + `+( *- )`)
 	found := start.FindSubmatchIndex(text)
 	if found == nil {

@@ -47,6 +47,9 @@ func FuzzPartsNeverChangeAValidFile(f *testing.F) {
 	for _, text := range lists {
 		f.Add(text)
 	}
+	for _, lineBreak := range []string{"\r", "\u0085", "\u2028", "\u2029"} {
+		f.Add("\nkeys: # a comment" + lineBreak + "  - a: b\n  - a: c")
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		var whole listFile
 		got, n, err := inParts(text)
