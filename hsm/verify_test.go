@@ -7,6 +7,7 @@ import (
 	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/subtle"
 
 	"encoding/asn1"
 	"encoding/hex"
@@ -251,12 +252,17 @@ func FuzzVerifyIsStrict(f *testing.F) {
 	all := signatures(f)
 	for i, s := range all {
 		f.Add(uint8(i), s.spki, s.sig)
+		f.Add(uint8(i), s.spki, make([]byte, len(s.sig)))
 	}
 	f.Fuzz(func(t *testing.T, which uint8, spki, sig []byte) {
 		s := all[int(which)%len(all)]
-		if hsm.Verify(s.alg, s.in, spki, sig) == nil && s.order == nil && // else (r, n-s) verifies too
-			bytes.Equal(spki, s.spki) && !bytes.Equal(sig, s.sig) {
-			t.Fatalf("%s: a second signature verifies: %x", s.alg, sig)
+		_ = hsm.Verify(s.alg, s.in, spki, sig) // it must not panic
+		// Each of the fuzzer's processes makes its own keys and signatures, so the input says how to change this one.
+		changed := append(bytes.Clone(s.sig), make([]byte, max(0, len(sig)-len(s.sig)))...)
+		subtle.XORBytes(changed, changed, sig)
+		if hsm.Verify(s.alg, s.in, s.spki, changed) == nil && s.order == nil && // else (r, n-s) verifies too
+			!bytes.Equal(changed, s.sig) {
+			t.Fatalf("%s: a second signature verifies: %x", s.alg, changed)
 		}
 		if public, err := hsm.ParsePublicKey(s.alg, spki); err == nil {
 			if again, err := hsm.MarshalPublicKey(s.alg, public); err != nil || !bytes.Equal(again, spki) {
