@@ -45,7 +45,7 @@ func swap(command []string, was, is string) []string {
 // released forms a cluster with the program of the latest release, and returns that program too.
 func released(t *testing.T) (*ownCluster, string) {
 	t.Helper()
-	old, err := releases.Level1.Program(t.Context())
+	old, err := releases.Newest().Program(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
