@@ -118,7 +118,8 @@ func TestACommandOfALaterLevelIsRefused(t *testing.T) {
 func TestACommandOfLevel3IsRefusedBelowIt(t *testing.T) {
 	for level, advice := range map[uint32]string{1: "level raise 2", 2: "level raise 3"} {
 		r, changed := runAt(level, laterCommand{}, Level3)
-		if r.Code != CodeUnsupported || !strings.Contains(r.Message, "needs feature level 3") || !strings.HasSuffix(r.Message, advice) || changed {
+		explained := strings.Contains(r.Message, "needs feature level 3") && strings.HasSuffix(r.Message, advice)
+		if r.Code != CodeUnsupported || !explained || changed {
 			t.Errorf("at level %d: %+v, changed the state: %t", level, r, changed)
 		}
 	}
