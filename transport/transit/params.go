@@ -16,8 +16,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 	"unsafe"
 )
+
+// errNotUTF8 refuses text that a protobuf message cannot carry. The JSON decoder replaces such bytes in a body.
+var errNotUTF8 = invalid("the path, the namespace and the parameters must be UTF-8")
 
 // params are those of a request, or of one item of a batch. Clients write numbers and truths as texts, too.
 // Reading one that is malformed sets err and yields zero, so look at err before anything is done. No error quotes a value: it may be a secret.
@@ -37,6 +41,9 @@ func readParams(r *http.Request, room *scratch) (*params, error) {
 	values := map[string]any{}
 	if methodOf(r) != put {
 		for name, given := range r.URL.Query() {
+			if !utf8.ValidString(given[0]) {
+				return nil, errNotUTF8
+			}
 			values[name] = given[0]
 		}
 		delete(values, "list")
@@ -86,7 +93,11 @@ func readForm(body []byte) (*params, error) {
 	}
 	p := newParams(map[string]any{})
 	for name, given := range form {
-		p.values[name] = strings.Join(given, ",")
+		value := strings.Join(given, ",")
+		if !utf8.ValidString(value) {
+			return nil, errNotUTF8
+		}
+		p.values[name] = value
 	}
 	return p, nil
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -277,6 +278,9 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			methods = append(methods, route.method)
 		}
 		fail(w, http.StatusMethodNotAllowed, "unsupported operation: this path takes "+strings.Join(slices.Compact(methods), ", "))
+		return
+	case !utf8.ValidString(q.path) || !utf8.ValidString(q.namespace):
+		Refuse(w, errNotUTF8)
 		return
 	case r.Header.Get("X-Vault-Wrap-TTL") != "": // the caller does not want to see the answer
 		fail(w, http.StatusBadRequest, "Conclave does not wrap responses; nothing was done")

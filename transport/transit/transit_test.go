@@ -269,6 +269,25 @@ func TestAnApprovalIsForItsAssociatedData(t *testing.T) {
 	}
 }
 
+func TestTextThatIsNotUTF8IsRefused(t *testing.T) {
+	handler := transit.New(start(t).admin, func(context.Context) error { return nil })
+	for name, c := range map[string]struct{ method, path, namespace, form string }{
+		"path":      {http.MethodGet, "transit/keys/%dc", "", ""},
+		"namespace": {http.MethodGet, "transit/keys/a", "\xdc", ""},
+		"query":     {http.MethodGet, "transit/keys?list=true&after=%dc", "", ""},
+		"form":      {http.MethodPost, "transit/keys/a", "", "type=%dc"},
+	} {
+		req := httptest.NewRequest(c.method, transit.Prefix+c.path, strings.NewReader(c.form))
+		req.Header.Set("X-Vault-Namespace", c.namespace)
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		answer := httptest.NewRecorder()
+		handler.ServeHTTP(answer, req)
+		if answer.Code != http.StatusBadRequest || !strings.Contains(answer.Body.String(), "must be UTF-8") {
+			t.Errorf("%s: %d %s", name, answer.Code, answer.Body)
+		}
+	}
+}
+
 // FuzzRequests: whatever comes, the answer is JSON or a document of an authority, and no fault of ours.
 func FuzzRequests(f *testing.F) {
 	w := start(f).authorities()
