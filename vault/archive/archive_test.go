@@ -173,6 +173,21 @@ func TestAQuietNodeWritesNothing(t *testing.T) {
 	}
 }
 
+func TestAnArchiveGrowsWhileItIsRead(t *testing.T) {
+	n := newNode(t)
+	n.work()
+	n.round("")
+	events, err := archive.OpenEvents(n.archived("")[0], n.cfg.Key)
+	must(t, err)
+	n.work()
+	n.round("")
+	var export bytes.Buffer
+	must(t, events.Export(&export))
+	if r, err := proof.Verify(&export, "", n.trust); err != nil || r.Events != 3 {
+		t.Errorf("the export has %d events, want the 3 that the archive had when it was opened: %v", r.Events, err)
+	}
+}
+
 func TestWhatHoldsAFile(t *testing.T) {
 	n := newNode(t)
 	n.cfg.Keep = time.Hour

@@ -125,11 +125,15 @@ type Events struct {
 	dir string
 	key *datakey.Key
 	log journal.Copy
+	// files is listed before the log is opened. A running node adds a checkpoint after its events, so the log has every event
+	// that a checkpoint in files covers.
+	files []os.DirEntry
 }
 
 // OpenEvents opens what EventsIn finds. It writes nothing.
 func OpenEvents(dir string, key *datakey.Key) (*Events, error) {
 	e := &Events{dir: EventsIn(dir), key: key}
+	e.files, _ = os.ReadDir(e.dir) // OpenCopy says what is wrong
 	var err error
 	if e.log, err = journal.OpenCopy(e.dir, key); err == nil && e.Size() == 0 {
 		err = fmt.Errorf("%s has no lifecycle log; name the folder of one node in the archive, such as ARCHIVE/n1-5f0c2a9e", dir)
@@ -201,11 +205,9 @@ func (e *Events) export(w io.Writer, head Head) error {
 
 // head opens the newest checkpoint. Its Root is left to proof.Verify.
 func (e *Events) head() (h Head, err error) {
-	entries, err := os.ReadDir(e.dir)
-	if err != nil {
-		return h, err
-	}
-	entries = slices.DeleteFunc(entries, func(f os.DirEntry) bool { return !summed.MatchString(f.Name()) || filepath.Ext(f.Name()) != headSuffix })
+	entries := slices.DeleteFunc(slices.Clone(e.files), func(f os.DirEntry) bool {
+		return !summed.MatchString(f.Name()) || filepath.Ext(f.Name()) != headSuffix
+	})
 	if len(entries) == 0 {
 		return h, fmt.Errorf("%s has no checkpoint: it is not an archive, or the node has not finished its first copy", e.dir)
 	}
