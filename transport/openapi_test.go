@@ -69,7 +69,7 @@ func TestOpenAPIExamples(t *testing.T) {
 	all, sent := describedOperations(t, r), map[string]bool{}
 	algorithm := all["createKey"].RequestBody.Content["application/json"].Schema.Properties["algorithm"]
 	if !slices.Equal(algorithm.Enum, hsm.Algorithms()) {
-		t.Fatalf("the document lists the algorithms %v; run scripts/generate.sh", algorithm.Enum)
+		t.Fatalf("the document lists the algorithms %v; run make generate", algorithm.Enum)
 	}
 	encode := func(body map[string]json.RawMessage) string {
 		text, err := json.Marshal(body)

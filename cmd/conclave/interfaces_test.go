@@ -44,7 +44,7 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 		}
 	}
 	got := slices.Sorted(maps.Keys(added))
-	if os.Getenv("UPDATE_INTERFACES") != "" && !t.Failed() {
+	if os.Getenv("CONCLAVE_GENERATE") != "" && !t.Failed() {
 		if err := os.WriteFile(unreleasedList, []byte(strings.Join(append(got, ""), "\n")), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 	want := readList(t, unreleasedList)
 	for _, line := range slices.Concat(got, want) {
 		if added[line] != slices.Contains(want, line) {
-			t.Errorf("%s is out of date; run this test with UPDATE_INTERFACES=1:\n\t%s", unreleasedList, line)
+			t.Errorf("%s is out of date; run make generate:\n\t%s", unreleasedList, line)
 		}
 	}
 }

@@ -27,7 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 
-// TestTheReferenceIsCurrent compares the generated part of each page with the code. UPDATE=1 rewrites it.
+// TestTheReferenceIsCurrent compares the generated part of each page with the code. `make generate` rewrites it.
 func TestTheReferenceIsCurrent(t *testing.T) {
 	for name, generate := range map[string]func(*page){
 		"README": contents, "reference/commands": commandPage, "reference/settings": settingPage, "reference/action-names": actionPage,
@@ -42,12 +42,12 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 				t.Fatalf("%s lacks the line %s", file, manualtest.Generated)
 			}
 			generate(p)
-			if want := introduction + manualtest.Generated + "\n" + p.text; os.Getenv("UPDATE") != "" {
+			if want := introduction + manualtest.Generated + "\n" + p.text; os.Getenv("CONCLAVE_GENERATE") != "" {
 				if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			} else if have != want {
-				t.Errorf("docs/%s.md is out of date; run this test with UPDATE=1", name)
+				t.Errorf("docs/%s.md is out of date; run make generate", name)
 			}
 		})
 	}

@@ -37,7 +37,7 @@ func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
 	}
 	slices.Sort(got)
 	const open = fsm.FeatureLevel
-	if os.Getenv("UPDATE_SCHEMA") != "" && !t.Failed() {
+	if os.Getenv("CONCLAVE_GENERATE") != "" && !t.Failed() {
 		if err := os.WriteFile(file(open), []byte(strings.Join(append(got, ""), "\n")), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -45,12 +45,12 @@ func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
 	want := read(t, open)
 	for _, line := range got {
 		if !slices.Contains(want, line) {
-			t.Errorf("this is new:\n\t%s\nCheck it against \"Mixed releases\" in vault/DESIGN.md, then run this test with UPDATE_SCHEMA=1.", line)
+			t.Errorf("this is new:\n\t%s\nCheck it against \"Mixed releases\" in vault/DESIGN.md, then run make generate.", line)
 		}
 	}
 	for _, line := range want {
 		if !added[line] {
-			t.Errorf("%s lists what the source no longer has:\n\t%s\nRun this test with UPDATE_SCHEMA=1.", file(open), line)
+			t.Errorf("%s lists what the source no longer has:\n\t%s\nRun make generate.", file(open), line)
 		}
 	}
 }

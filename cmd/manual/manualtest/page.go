@@ -22,7 +22,7 @@ import (
 )
 
 // Generated is the line of a reference page below which everything is made from the code.
-const Generated = "<!-- The rest is generated: UPDATE=1 go test ./cmd/conclave -run Reference -->"
+const Generated = "<!-- The rest is generated: make generate -->"
 
 // block is what stands between two fences, without the fences' indentation.
 type block struct {
