@@ -15,7 +15,7 @@ seconds=${FUZZ_SECONDS:-4}
 
 # attempt PACKAGE TARGET SECONDS. The inputs that earlier runs found are kept where `go test -fuzz` keeps them.
 attempt() {
-  "$work/test" -test.run '^$' -test.fuzz "^$2\$" -test.fuzztime "$3s" -test.fuzzminimizetime 1s \
+  "$work/test" -test.run '^$' -test.fuzz "^$2\$" -test.fuzztime "$3s" -test.fuzzminimizetime 20x \
     -test.fuzzcachedir "$(go env GOCACHE)/fuzz/$1" >"$work/log" 2>&1 && return
   # Go sometimes reports the end of -fuzztime as a failure. That report has nothing but this line.
   [ "$(sed -n '/^--- FAIL/,$p' "$work/log" | sed '1d; /^FAIL$/d; s/^ *//')" = 'context deadline exceeded' ]
@@ -39,10 +39,11 @@ fuzz() {
       echo "FAIL  $1 $2"
       return 1
     fi
+    ! grep -q 'without coverage guidance' "$work/log" || break
     [ "$(generated)" -eq 0 ] || { echo "ok    $1 $2: $(generated) inputs in $time s"; return; }
   done
   cat "$work/log"
-  echo "FAIL  $1 $2: it tried no new input"
+  echo "FAIL  $1 $2: it tried no new input under the guidance of coverage"
   return 1
 }
 

@@ -52,7 +52,7 @@ part_short() {
 # Real processes.
 
 part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" tier=changed \
-  programs=./cmd/conclave suites=./cmd/e2e files='docs/ README\.md$ hsm/pkcs11/testdata/ scripts/tools/oapi-codegen/'
+  programs=./cmd/conclave suites=./cmd/e2e files='docs/ README\.md$ hsm/pkcs11/testdata/'
 part_e2e() {
   local name elsewhere=(TestSealedUntilCustodiansCome)
   for name in $(having package cmd/e2e); do elsewhere+=(${row[$name.tests]}); done
@@ -166,6 +166,16 @@ part_full() {
   gotest -run "$(exactly "${campaigns[@]}")" $node
   gotest ./fsm -run '^$' -bench Scale -benchtime 1x
 }
+
+part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
+  tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
+part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
+  covers='cmd/internal/custody/ vault/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
+  pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'
+part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
+  package=cmd/e2e covers='cmd/internal/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
+  tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
+  pages='tokens compliance two-datacenters audit'
 
 part older "upgrade, api and replay, against the releases before the last one" slice=3 files="$releases"
 part_older() {
