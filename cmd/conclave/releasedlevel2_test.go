@@ -119,7 +119,7 @@ func (s *shell) tangRecovers() {
 	var signer jose.JSONWebKey // the request is the point of the signing key
 	s.check(signer.UnmarshalJSON(s.read("tang/request.json")))
 	keys := func(advertisement []byte) string {
-		signed, err := jose.ParseSigned(string(advertisement), []jose.SignatureAlgorithm{jose.ES256})
+		signed, err := jose.ParseSignedJSON(string(advertisement), []jose.SignatureAlgorithm{jose.ES256})
 		s.check(err)
 		payload, err := signed.Verify(signer)
 		s.check(err)
