@@ -49,6 +49,9 @@ func gossiping(t *testing.T, id cluster.NodeID, key byte, bind string, peers ...
 }
 
 func TestGossipFindsNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	a, b, stranger := freePort(t), freePort(t), freePort(t)
 	one := gossiping(t, "n1", 1, a)

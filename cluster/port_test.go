@@ -231,6 +231,9 @@ func TestNobodyJoinsWithoutHandler(t *testing.T) {
 
 // TestStrangersCannotFillThePort: silent connections and joiners have few places, and members keep theirs.
 func TestStrangersCannotFillThePort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	noLeak(t)
 	s := openSite(t, nil)
 	var open []net.Conn

@@ -99,6 +99,9 @@ func TestStrangersKeepNoMemberOut(t *testing.T) {
 
 // TestKeysOfOnesOwnTakeNoPlaces: whoever likes can make a key and prove it, as often as the port has connections. Members find their places all the same.
 func TestKeysOfOnesOwnTakeNoPlaces(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(t *testing.T, w *world) {
 		w.form(3)
 		for i := range 1100 {

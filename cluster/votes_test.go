@@ -63,6 +63,9 @@ func (w *world) voting(leader *process) string {
 // TestVotesGoToWhoIsThere: of seven nodes in three datacenters five vote, spread over all three. Who dies loses its vote to a node that waits for one, not before
 // a minute has passed; and there are never fewer than four.
 func TestVotesGoToWhoIsThere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	inWorld(t, func(t *testing.T, w *world) {
 		first := w.form(3)
 		for i, place := range []string{"a", "a", "a", "a", "a", "b", "c"} {

@@ -121,6 +121,9 @@ func TestAPartRunsUntilItHasPassedWithItsInputs(t *testing.T) {
 }
 
 func TestAFailureInTheBackgroundFailsTheRunAndNamesItsSeed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	out := newSandbox(t).bash(t, "touch ../broken-behind; if "+runner+"--seed 7 changed; then exit 1; fi")
 	for _, want := range []string{"seeds 7 7\n", "./scripts/test.sh --seed 7 suite\n"} {
@@ -131,6 +134,9 @@ func TestAFailureInTheBackgroundFailsTheRunAndNamesItsSeed(t *testing.T) {
 }
 
 func TestTheCommitChoosesTheSlice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	s := newSandbox(t)
 	for range 3 {

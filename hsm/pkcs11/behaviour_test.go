@@ -143,6 +143,9 @@ func TestKeyCreationNamesTheDevicesRule(t *testing.T) {
 
 // TestAFullDeviceEvicts holds more keys open than the device has room for. Each must stay the key that it was.
 func TestAFullDeviceEvicts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	token, _ := createOn(t, withManners(t, "OBJECTS=20"))
 	importInto(t, token, 1, nil)
 	macs := make(map[keyuse.Key][]byte)
@@ -176,6 +179,9 @@ func TestAFullDeviceEvicts(t *testing.T) {
 }
 
 func TestOutOfMemoryNeverSeals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	r := newDevice(t).open(t)
 	for _, op := range []operation{opIdentity, opExchange, opRandom, opGenerate, opOpen, opSign, opEncrypt, opDecrypt} {
 		r.fail(op.call, p11.CKR_DEVICE_MEMORY, 0, 1)
@@ -192,6 +198,9 @@ func TestOutOfMemoryNeverSeals(t *testing.T) {
 
 // TestNewFirmware changes the length of the IV and adds ECDH. The node's disk and logs must still open.
 func TestNewFirmware(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	before := withManners(t, "IV_APPENDED=16", "NO_ECDH")
 	token, opt := createOn(t, before)
 	key, public := bytes.Repeat([]byte{7}, hsm.DataKeySize), token.Exchange().PublicKey()

@@ -353,6 +353,9 @@ func TestIdleDeviceIsLookedAt(t *testing.T) {
 
 // TestSessionLimit: operations share the sessions that there are; the operator is told once.
 func TestSessionLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, c := range map[string]struct {
 		limit, announced uint64
 		told             int

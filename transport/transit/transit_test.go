@@ -329,6 +329,9 @@ func TestNobodyRewrapsToAVersionThatHeKnows(t *testing.T) {
 }
 
 func TestADenyOnOneContextForbidsAnImportedVersion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := start(t)
 	w.imports(204, "owner", "keys/k/import", []byte(rand.Text()+"padded"))

@@ -177,6 +177,9 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 }
 
 func TestABackupThroughOneNodeEndsTheNotice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(2)

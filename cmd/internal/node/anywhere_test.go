@@ -22,6 +22,9 @@ func message(i int) hsm.SignInput { return hsm.SignInput{Message: fmt.Appendf(ni
 // TestAKeyCreatedThroughOneNodeSignsAtOnceThroughAnother: a follower that has not applied the creation yet must wait for it and
 // not deny the key. A thousand times, so that every phase of the heartbeat is met.
 func TestAKeyCreatedThroughOneNodeSignsAtOnceThroughAnother(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)

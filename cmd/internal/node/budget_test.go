@@ -339,6 +339,9 @@ func TestTheBoundOfGCMRotatesTheKey(t *testing.T) {
 
 // TestLastUse is seen soon after, and is not known from before. It is the time of the use: no report, suspension or restart moves or loses it.
 func TestLastUse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)

@@ -311,6 +311,9 @@ func TestOneClockThatIsWrong(t *testing.T) {
 
 // TestAClusterThatWasOffForLongerThanCertificatesLast: no administrator is left, and the cluster goes by the time of before. Custodians appoint one by the time that it is, and he confirms that.
 func TestAClusterThatWasOffForLongerThanCertificatesLast(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	const off = 400 * 24 * time.Hour
 	inWorld(t, func(w *world) {

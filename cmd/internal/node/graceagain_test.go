@@ -93,6 +93,9 @@ func TestAHeldLeastVersionIsWhollyOrdered(t *testing.T) {
 }
 
 func TestARetiredMasterNamesARemovedNodeThatDecrypts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		g := w.graced(3, time.Hour)

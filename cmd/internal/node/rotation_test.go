@@ -295,6 +295,9 @@ func (w *world) halfway() (same func(*process), mend func()) {
 }
 
 func TestAKeyThatIsSpoiltKeepsItsOldForm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.peers = true
@@ -404,6 +407,9 @@ func TestANodeWithoutTheNewMasterIsSealed(t *testing.T) {
 }
 
 func TestHSMsThatCannotRewrapServeOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		stuck := new(atomic.Value)

@@ -176,6 +176,9 @@ func standard(p *process) fsm.Class {
 
 // TestDatesAcrossLeaders: many keys become due while leaders come and go; each is done once and none is forgotten.
 func TestDatesAcrossLeaders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)

@@ -57,6 +57,9 @@ func (c actor) clone(victim fsm.NodeID) {
 // leader changes, and the other, which no leader has heard of yet, takes its place. That it has run for long says nothing about the first,
 // which still holds the leases of the leader before.
 func TestATwinThatWasAlwaysThere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)
@@ -186,6 +189,9 @@ func TestAFormerMemberServesNothing(t *testing.T) {
 // TestAMachineThatTookANameIsAskedForItsVote: after a restart a node's state is that of its latest snapshot, in which the name may still be the
 // former machine's; and with a longer log it is the only one that can win.
 func TestAMachineThatTookANameIsAskedForItsVote(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune = func(c *cluster.Config) {
@@ -230,6 +236,9 @@ func TestAMachineThatTookANameIsAskedForItsVote(t *testing.T) {
 
 // TestTheFormerMachinesRecordIsNotTakenOver: a machine that took another one's name finds that one's certificate and gossip key in the log first. It can open neither, and goes on.
 func TestTheFormerMachinesRecordIsNotTakenOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		first := w.unsealed(3)

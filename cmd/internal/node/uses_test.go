@@ -51,6 +51,9 @@ func (w *world) listUses(p *process, f vault.UseFilter) (all []string) {
 
 // TestUsesAreListedFromAnyNode: those of all nodes by their times, or one's own, across restarts, for administrators alone. Who does not answer is named.
 func TestUsesAreListedFromAnyNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
