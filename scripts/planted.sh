@@ -89,7 +89,7 @@ caught() {
 
 # attack NAME FAULT FLAG…
 attack() {
-  fails "$work/chaos" -binary "$work/$1" -dir "$work/$1.run" -calm 10 -only "$2" -until-violation -length 3m "${@:3}"
+  fails "$work/chaos" -binary "$work/$1" -dir "$work/$1.run" -calm 10 -only "$2" -until-violation -length 2m "${@:3}"
   caught "$1" '^violations: [1-9]'
 }
 

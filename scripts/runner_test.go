@@ -38,7 +38,7 @@ func newSandbox(t *testing.T) sandbox {
 			part program P tier=changed programs=./program
 			part_program() { [ ! -e ../broken ]; [ ! -e ../editing ] || echo >>lib/lib.go; }
 			part suite S tier=changed lane=back suites=./lib
-			part_suite() { echo "seeds $CONCLAVE_SEED $RAPID_SEED"; [ ! -e ../broken-behind ]; }
+			part_suite() { echo "the seed is $CONCLAVE_SEED"; [ ! -e ../broken-behind ]; }
 			for n in 1 2 3; do part turn-$n T slice=$n; done`,
 	} {
 		s.add(t, name, text)
@@ -126,7 +126,7 @@ func TestAFailureInTheBackgroundFailsTheRunAndNamesItsSeed(t *testing.T) {
 	}
 	t.Parallel()
 	out := newSandbox(t).bash(t, "touch ../broken-behind; if "+runner+"--seed 7 changed; then exit 1; fi")
-	for _, want := range []string{"seeds 7 7\n", "./scripts/test.sh --seed 7 suite\n"} {
+	for _, want := range []string{"the seed is 7\n", "./scripts/test.sh --seed 7 suite\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing in:\n%s", want, out)
 		}

@@ -38,7 +38,7 @@ while [ $# -gt 0 ]; do
   shift || true
 done
 [[ $seed =~ ^[1-9][0-9]{0,17}$ ]] || usage "the seed must be a positive number of at most 18 digits, not '$seed'"
-export CONCLAVE_SEED=$seed RAPID_SEED=$seed RAPID_NOFAILFILE=true
+export CONCLAVE_SEED=$seed
 
 if [ $mode = files ]; then
   for name in "${every[@]}"; do

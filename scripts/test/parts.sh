@@ -20,7 +20,7 @@ exactly() { local IFS='|'; echo "^($*)\$"; }
 # packages prints all but the end-to-end tests, which have parts of their own. The slowest come first, and the others fill the second core.
 packages() {
   local slowest=("$node" ./cmd/internal/commands ./cluster ./transport ./fsm)
-  { printf '%s\n' "${slowest[@]}"; go list ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /harness$/)'
+  { printf '%s\n' "${slowest[@]}"; go list ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases)$/)'
 }
 
 any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'
@@ -44,7 +44,7 @@ part_short() {
   local code=0
   go build ./cmd/internal/... # once, for both
   gotest -count=1 -short -parallel 4 -run "$(exactly TestCommon TestSealedUntilCustodiansCome)" ./cmd/e2e &
-  gotest -p $(($(nproc) + 1)) -short -skip '^TestSoak$' $(packages) || code=1
+  gotest -p $(($(nproc) + 2)) -short -skip '^TestSoak$' $(packages) || code=1
   wait $! || code=1
   return $code
 }
@@ -64,8 +64,8 @@ part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
 
 releases='cmd/e2e/releases/ scripts/test/released\.sh'
 part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back" tier=changed \
-  programs=./cmd/conclave suites='./cmd/e2e/upgrade ./cmd/e2e/releases' files="$releases" pages=upgrade
-part_upgrade() { gotest -count=1 ./cmd/e2e/upgrade ./cmd/e2e/releases; }
+  programs=./cmd/conclave suites=./cmd/e2e/upgrade files="$releases" pages=upgrade
+part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
 part planted "the fault campaign catches four programs that lack a rule" tier=changed slice=5 \
   covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' files='scripts/planted\.sh'
@@ -80,7 +80,8 @@ ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 
 # with_long_forms prints the packages whose tests do more without -short. Property tests do, because rapid makes five times the checks.
 with_long_forms() {
-  grep -rlE 'testing\.Short\(\)|^\[short\]|"pgregory\.net/rapid"' --include='*_test.go' --include='*.txtar' cluster cmd fsm hsm scripts transport vault |
+  grep -rlE 'testing\.Short\(\)|^\[short\]|"pgregory\.net/rapid"' --include='*_test.go' --include='*.txtar' \
+    cluster cmd fsm hsm scripts transport vault |
     sed -E 's|(/testdata/.*)?(/[^/]*)?$||; s|^|./|' | grep -xFf - <(packages)
 }
 
@@ -176,6 +177,12 @@ part e2e-clients "real clusters: a generated REST client, the agent, compliance 
   package=cmd/e2e covers='cmd/internal/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
   pages='tokens compliance two-datacenters audit'
+
+part upgrade-softhsm "the same upgrade on PKCS #11 devices" slice=4 files="$releases" covers='hsm/pkcs11/'
+part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
+
+part campaign "three minutes of every kind of fault, and more in containers" slice=7 covers='cmd/e2e/chaos/' files='scripts/chaos\.sh'
+part_campaign() { ./scripts/chaos.sh; }
 
 part older "upgrade, api and replay, against the releases before the last one" slice=3 files="$releases"
 part_older() {
