@@ -212,13 +212,14 @@ var interruptions = []string{
 func TestDevTakesUpAnInterruptedStart(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "dev")
-	for _, moment := range interruptions {
+	for i, moment := range interruptions {
 		start := time.Now()
 		c, err := devProcess(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = c.Await(t.Context(), formTime, moment)
+		// On a busy machine the last kill may have come after this step, which dev does not repeat.
+		err = c.Await(t.Context(), formTime, interruptions[i:]...)
 		running := c.Running()
 		c.Kill()
 		if err != nil || !running {

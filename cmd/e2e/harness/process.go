@@ -3,12 +3,12 @@ package harness
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -148,23 +148,27 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Await waits until the output contains a text. It fails at once if the process exits without writing the text.
-func (p *Process) Await(ctx context.Context, within time.Duration, text string) error {
-	var found bool
-	err := Poll(ctx, within, fmt.Sprintf("waiting for %q from %s", text, p), func(context.Context) error {
+// Await waits until the output contains one of the texts. It fails at once if the process exits without writing any.
+// It looks more often than [Poll], because callers use it to interrupt a process at a certain step.
+func (p *Process) Await(ctx context.Context, within time.Duration, texts ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	for {
 		running := p.Running() // read first, so that the output of a process that has exited is complete
-		if found = strings.Contains(p.Output(), text); found || !running {
+		output := p.Output()
+		if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(output, text) }) {
 			return nil
 		}
-		return errors.New("it is still running")
-	})
-	if found {
-		return nil
+		if !running {
+			return fmt.Errorf("%s exited with code %d, and did not write %q; its output ends with:\n%s",
+				p, p.cmd.ProcessState.ExitCode(), texts, Tail(output))
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("%s did not write %q within %s; its output ends with:\n%s", p, texts, within, Tail(output))
+		}
 	}
-	if err == nil {
-		err = fmt.Errorf("%s exited with code %d, and did not write %q", p, p.cmd.ProcessState.ExitCode(), text)
-	}
-	return fmt.Errorf("%w; its output ends with:\n%s", err, Tail(p.Output()))
 }
 
 // Tail returns as much of the end of a log as belongs in an error message.
