@@ -53,6 +53,8 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 		"cluster/lease/holder.go":           "e2e chaos upgrade planted slow race vet lint replay",
 		"transport/pipeline/exit.go":        "e2e chaos upgrade planted slow race vet lint",
 		"fsm/walletdecision.go":             "e2e chaos upgrade wallets slow race vet lint replay",
+		"fsm/spends.go":                     "e2e chaos upgrade wallets slow race vet lint replay",
+		"hsm/soft/child.go":                 "e2e chaos upgrade wallets slow race vet lint",
 		"vault/wallet/bitcoin/psbt.go":      "e2e chaos upgrade wallets slow race vet lint",
 		"fsm/testdata/replay/new.cbor.gz":   "slow replay",
 		"transport/console/pages/keys.html": "e2e chaos upgrade slow race",

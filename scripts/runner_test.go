@@ -118,6 +118,17 @@ func TestAPartRunsUntilItHasPassedWithItsInputs(t *testing.T) {
 	s.bash(t, "rm -rf .git")
 	s.plans(t, "without git", "changed", "program suite")
 	s.plans(t, "for a named file", "-- ./lib/deleted.go", "program suite")
+	s.plans(t, "for the absolute path of a directory", "-- $PWD/program", "program")
+}
+
+func TestABrokenPackageHidesNoOther(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.add(t, "real.sh", checkout(t).bash(t, "cat scripts/test/table.sh scripts/test/parts.sh"))
+	s.add(t, "program/wrong.go", "package wrong\n")
+	if got := s.bash(t, ". ./real.sh; module=example.com/m; packages"); !strings.HasSuffix(got, "./lib\n./program\n") {
+		t.Errorf("the quick run would test:\n%s", got)
+	}
 }
 
 func TestAFailureInTheBackgroundFailsTheRunAndNamesItsSeed(t *testing.T) {

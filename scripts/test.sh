@@ -41,8 +41,12 @@ done
 export CONCLAVE_SEED=$seed
 
 if [ $mode = files ]; then
+  files=$(for file in "${@:2}"; do
+    file=$(realpath -m --relative-to=. -- "$file")
+    if [ -d "$file" ]; then find "$file" -type f | sed 's|^\./||'; else echo "$file"; fi
+  done)
   for name in "${every[@]}"; do
-    inputs=$(printf '%s\n' "${@:2}" | sed 's|^\./||' | inputs_among "$name")
+    inputs=$(inputs_among "$name" <<<"$files")
     [ -z "$inputs" ] || list "$name"
   done
   exit

@@ -15,6 +15,7 @@ patterns() {
   [ -z "${row[$1.programs]:-}" ] || imported ${row[$1.programs]} || return
   [ -z "${row[$1.suites]:-}" ] || imported -test ${row[$1.suites]} || return
   words "$1" covers 'code %s'
+  words "$1" fuzz 'file %s/.*[.]go$'
   words "$1" files 'file %s'
   words "$1" pages 'file docs/[a-z]+/%s[.]md$'
   words "$1" tools 'file interop/tools/%s/'

@@ -20,7 +20,7 @@ exactly() { local IFS='|'; echo "^($*)\$"; }
 # packages prints all but the end-to-end tests, which have parts of their own. The slowest come first, and the others fill the second core.
 packages() {
   local slowest=("$node" ./cmd/internal/commands ./cluster ./transport ./fsm)
-  { printf '%s\n' "${slowest[@]}"; go list ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases)$/)'
+  { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases)$/)'
 }
 
 any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'
@@ -73,7 +73,7 @@ part_planted() { ./scripts/planted.sh campaign; }
 
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" tier=changed slice=12 \
   package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
-  covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/'
+  covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
 ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 
 # The tests of packages, in their other forms.
@@ -249,15 +249,15 @@ part fuzz-wallets "our Ethereum parsers are fuzzed against those of geth" slice=
 
 # The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
-part race-core "all tests of cluster, fsm and hsm, with the race detector" slice=13
+part race-core "all tests of cluster, fsm and hsm, with the race detector" slice=13 files='cluster/ fsm/ hsm/'
 part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/...; }
-part race-vault "all tests of vault and transport, with the race detector" slice=14
+part race-vault "all tests of vault and transport, with the race detector" slice=14 files='vault/ transport/'
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
-part race-cmd "all tests of the commands, with the race detector" slice=15
+part race-cmd "all tests of the commands, with the race detector" slice=15 files='cmd/(conclave|internal)/'
 part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
-part race-node-a "the tests of the node whose names begin with A, with the race detector" slice=16
+part race-node-a "the tests of the node whose names begin with A, with the race detector" slice=16 files=cmd/internal/node/
 part_race-node-a() { raced_whole -run '^TestA' $node; }
-part race-node-b "the other tests of the node, with the race detector" slice=17
+part race-node-b "the other tests of the node, with the race detector" slice=17 files=cmd/internal/node/
 part_race-node-b() { raced -skip "^TestA|$(exactly "${unraced[@]}")" $node; }
 
 # run_package PART runs the tests of a row that names its package.
