@@ -86,16 +86,26 @@ with_long_forms() {
 }
 
 # A test that takes more than about a second of a core skips itself under -short, unless it checks one of Conclave's central promises.
-part slow "the tests without -short; those of fsm cover at least 95 % of it" tier=changed \
-  suites='./cluster/... ./cmd/conclave ./cmd/internal/... ./fsm/... ./hsm/... ./scripts/... ./transport/... ./vault/...' files='docs/ scripts/'
-part_slow() {
-  local code=0
-  gotest -p $(($(nproc) + 1)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -vxF ./fsm) || code=1
+# The packages at the bottom change less often than the others, so they have parts of their own.
+unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
+
+part slow "the tests of cmd, transport, vault and scripts, without -short" tier=changed \
+  suites='./cmd/conclave ./cmd/internal/... ./scripts/... ./transport/... ./vault/...' files='docs/ scripts/'
+part_slow() { unshortened 'cmd|scripts|transport|vault'; }
+
+part slow-cluster "the tests of cluster, without -short" tier=changed suites=./cluster/...
+part_slow-cluster() { unshortened cluster; }
+
+part slow-hsm "the tests of hsm, without -short" tier=changed suites=./hsm/...
+part_slow-hsm() { unshortened hsm; }
+
+part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" tier=changed lane=back suites=./fsm/...
+part_slow-fsm() {
+  gotest ./fsm/release/... ./fsm/warrant
   gotest -cover ./fsm | awk '
     { print }
     { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }
-    END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }' || code=1
-  return $code
+    END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }'
 }
 
 # The race detector compiles everything again in any case, so it can do without what a debugger needs.
@@ -105,11 +115,14 @@ raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
 # peer's new address, and the same id with it.
 unraced=(TestSoak TestMovedNode TestDisksThatLie)
 
-concurrent="$node ./cluster ./cluster/lease ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/usage ./vault/journal"
+concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/usage ./vault/journal"
 concurrent+=" ./vault/seal ./vault/members ./vault/feed ./vault/archive ./vault/control ./hsm/internal/drain"
 part race "the short tests of the packages in which goroutines meet, with the race detector" tier=changed suites="$concurrent"
 part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
 ahead_race() { raced -exec true $concurrent; }
+
+part race-cluster "the short tests of cluster, with the race detector" tier=changed suites='./cluster ./cluster/lease'
+part_race-cluster() { raced -short -skip "$(exactly "${unraced[@]}")" ./cluster ./cluster/lease; }
 
 # Checks of the source.
 
@@ -145,11 +158,12 @@ part replay "the last release and this build give the same digests for random co
   suites=./fsm files="$releases"' scripts/replay\.sh'
 part_replay() { ./scripts/replay.sh; }
 
-part modules "every go.mod is tidy; the tests of conclave-acme" slice=1 files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
+part modules "every go.mod is tidy; go vet in interop; the tests of conclave-acme" slice=1 files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
 part_modules() {
   local dir
   go mod verify
   for dir in . interop interop/wallets cmd/conclave-acme; do go mod tidy -C $dir -diff; done
+  go vet -C interop ./rig ./browser ./ceph # the other packages hold only tests, and vetting them would analyse every product
   cd cmd/conclave-acme
   go vet .
   gotest .
@@ -275,6 +289,5 @@ run_package() {
   fi
   [ -z "${row[$1.tests]:-}" ] || run=$(exactly ${row[$1.tests]})
   cd "${row[$1.package]}"
-  [[ ${row[$1.package]} != interop/* ]] || go vet . # vetting all of interop at once would compile every product
   limit=$long_limit gotest -count=1 -parallel 3 -run "$run" -skip "$(exactly "${skip[@]}")" .
 }
