@@ -35,6 +35,16 @@ func TestOldEventsLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A node's first file ends with the event of the first advance. Only a second advance drops it, and that needs newer events.
+	eventually(t, time.Minute, "the retention point has advanced on all nodes", func() error {
+		for _, n := range c.nodes {
+			if floors, _ := filepath.Glob(filepath.Join(n.data(), "log", "*.floor")); len(floors) == 0 {
+				return fmt.Errorf("it has not on %s", n.id)
+			}
+		}
+		return nil
+	})
+	admin.ok(t, "key", "create", "newer", "--algorithm", "ed25519")
 	eventually(t, time.Minute, "all nodes have dropped their first file", func() error {
 		for _, n := range c.nodes {
 			files, _ := filepath.Glob(filepath.Join(n.data(), "log", "*.seg"))
