@@ -27,20 +27,16 @@ type half struct {
 	net  *Network
 	link link
 
-	mu       sync.Mutex
-	segments []segment
-	held     int // bytes in segments
+	mu       sync.Mutex // taken before the network's
+	segments []*packet
+	turn     int64 // see line.enqueue
+	held     int   // bytes in segments
 	fin      bool
 	finAt    time.Time
 	broken   bool // the reader's side was reset
 	closed   bool // the reader has closed
 	deadline time.Time
 	changed  chan struct{}
-}
-
-type segment struct {
-	at   time.Time
-	data []byte
 }
 
 func newHalf(n *Network, l link) *half {
@@ -94,14 +90,14 @@ func (h *half) take(b []byte) (n int, again time.Time, changed <-chan struct{}, 
 		return 0, again, nil, os.ErrDeadlineExceeded
 	case open && h.broken:
 		return 0, again, nil, errReset
-	case open && len(h.segments) > 0 && !now.Before(h.segments[0].at):
+	case open && len(h.segments) > 0 && !now.Before(h.net.arrival(h.segments[0])):
 		return h.pop(b), again, nil, nil
 	case open && len(h.segments) == 0 && h.fin && !now.Before(h.finAt):
 		return 0, again, nil, io.EOF
 	}
 	again = h.deadline
 	if open && len(h.segments) > 0 {
-		again = earlier(again, h.segments[0].at)
+		again = earlier(again, h.net.arrival(h.segments[0]))
 	} else if open && h.fin {
 		again = earlier(again, h.finAt)
 	}
@@ -116,7 +112,7 @@ func earlier(a, b time.Time) time.Time {
 }
 
 func (h *half) pop(b []byte) int {
-	s := &h.segments[0]
+	s := h.segments[0]
 	n := copy(b, s.data)
 	s.data = s.data[n:]
 	h.held -= n
@@ -127,7 +123,6 @@ func (h *half) pop(b []byte) int {
 }
 
 func (h *half) write(b []byte) (err error) {
-	at := time.Now().Add(h.net.latency(h.link))
 	open := h.net.open(h.link)
 	h.update(func() {
 		switch {
@@ -138,7 +133,7 @@ func (h *half) write(b []byte) (err error) {
 		case h.held+len(b) > maxUnderWay:
 			err = errFull
 		default:
-			h.segments = append(h.segments, segment{at, append([]byte{}, b...)})
+			h.segments = append(h.segments, h.net.send(h.link, append([]byte{}, b...), &h.turn)...)
 			h.held += len(b)
 		}
 	})

@@ -17,20 +17,17 @@ type Network struct {
 	listeners map[string][]*listener // by address: one that is reached, and those of hosts that are unplugged
 	cut       map[link]bool
 	shut      map[string]bool // hosts that nobody connects to
-	delay     map[link]time.Duration
+	lines     map[link]*line
 	base      time.Duration
 	conns     map[*conn]struct{}
 	changed   chan struct{} // closed at every change of links or listeners
 	lastPort  int
 }
 
-// link is one direction between two hosts.
-type link struct{ from, to string }
-
 // NewNetwork returns a network without delays.
 func NewNetwork() *Network {
 	return &Network{
-		listeners: make(map[string][]*listener), cut: make(map[link]bool), shut: make(map[string]bool), delay: make(map[link]time.Duration),
+		listeners: make(map[string][]*listener), cut: make(map[link]bool), shut: make(map[string]bool), lines: make(map[link]*line),
 		conns: make(map[*conn]struct{}), changed: make(chan struct{}), lastPort: 10000,
 	}
 }
@@ -41,6 +38,11 @@ func (n *Network) Host(name string) *Host { return &Host{net: n, name: name} }
 // Cut stops everything from one host to another; the other direction goes on.
 func (n *Network) Cut(from, to string) {
 	n.change(func() { n.cut[link{from, to}] = true })
+}
+
+// Restore undoes the cut of one direction, whichever call made it.
+func (n *Network) Restore(from, to string) {
+	n.change(func() { delete(n.cut, link{from, to}) })
 }
 
 // Isolate cuts a host off from the others, both ways.
@@ -79,7 +81,7 @@ func (n *Network) Shut(name string) {
 	n.resetAll(func(c *conn) bool { return c.at.name == name && len(n.listeners[string(c.local)]) > 0 })
 }
 
-// Heal restores every link, and opens every host.
+// Heal restores every link that is cut, and opens every host. Delays, losses and limits stay.
 func (n *Network) Heal() {
 	n.change(func() {
 		clear(n.cut)
@@ -89,11 +91,6 @@ func (n *Network) Heal() {
 
 // SetLatency delays everything between different hosts, each way.
 func (n *Network) SetLatency(d time.Duration) { n.change(func() { n.base = d }) }
-
-// Delay delays one direction by d more. What was sent before is not affected.
-func (n *Network) Delay(from, to string, d time.Duration) {
-	n.change(func() { n.delay[link{from, to}] = d })
-}
 
 // Crash resets every connection of the host that is plugged in and lets nobody reach its listeners any more, as when its process is killed. The
 // process itself notices nothing of its listeners: it is for the test to end it.
@@ -153,15 +150,6 @@ func (n *Network) isShut(host string) bool {
 	return n.shut[host]
 }
 
-func (n *Network) latency(l link) time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if l.from == l.to {
-		return 0
-	}
-	return n.base + n.delay[l]
-}
-
 func (n *Network) forget(c *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -204,15 +192,34 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial implements cluster.Network. Where nobody listens it is refused at once; where a link is cut it waits.
+// Dial implements cluster.Network. It takes a round trip. Where nobody listens it is refused at once; where a link is cut it waits.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	l, err := h.reach(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	if takes := h.net.handshake(link{h.name, l.host.name}); takes > 0 {
+		select {
+		case <-time.After(takes):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		if l, err = h.reach(ctx, addr); err != nil { // the listener or the link may have gone meanwhile
+			return nil, err
+		}
+	}
+	return h.connect(l)
+}
+
+// reach waits until both directions to the listener at an address are open.
+func (h *Host) reach(ctx context.Context, addr string) (*listener, error) {
 	for {
 		l, plugged, changed := h.look(addr)
 		if plugged && l == nil {
 			return nil, &net.OpError{Op: "dial", Net: "mem", Addr: memAddr(addr), Err: errRefused}
 		}
 		if plugged && h.net.open(link{h.name, l.host.name}) && h.net.open(link{l.host.name, h.name}) && (h.name == l.host.name || !h.net.isShut(l.host.name)) {
-			return h.connect(l)
+			return l, nil
 		}
 		select {
 		case <-changed:

@@ -1,0 +1,152 @@
+package clustertest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/seed"
+)
+
+// These are the values of Linux on Ethernet.
+const (
+	packetBytes      = 1448
+	minRetransmit    = 200 * time.Millisecond // added to the round trip
+	synRetransmit    = time.Second
+	maxRetransmitGap = 2 * time.Minute
+)
+
+// link is one direction between two hosts.
+type link struct{ from, to string }
+
+func (l link) back() link { return link{l.to, l.from} }
+
+// line holds the qualities of a link. The network's mu guards it.
+type line struct {
+	distance time.Duration // see LayOut
+	delay    time.Duration // see Delay
+	loss     float64
+	random   *rand.Rand
+	bits     int64     // per second; zero is unlimited
+	queue    []*packet // those that wait for bandwidth, by turn; the first is being sent
+	turn     int64     // of the packet that left the queue last
+}
+
+// packet is a part of what a connection has sent. The network's mu guards its times, which only ever move forward.
+type packet struct {
+	data          []byte
+	turn          int64
+	sent, arrives time.Time
+}
+
+// Delay delays one direction by d, in addition to SetLatency and LayOut. What was sent before is not affected.
+func (n *Network) Delay(from, to string, d time.Duration) {
+	n.change(func() { n.line(link{from, to}).delay = d })
+}
+
+// Lose makes one direction lose a share of its packets, from 0 to below 1, chosen by the seed. As with TCP, a lost packet arrives late
+// and holds up the rest of its connection. It is sent again after a round trip and 200 ms, and that wait doubles with each further loss.
+// There is no congestion window, so loss costs less throughput than on a real link.
+func (n *Network) Lose(from, to string, share float64, by uint64) {
+	if share < 0 || share >= 1 {
+		panic(fmt.Sprintf("clustertest: a loss of %v; use Cut for a link that loses everything", share))
+	}
+	n.change(func() {
+		l := n.line(link{from, to})
+		l.loss, l.random = share, seed.Stream(by, from+" to "+to)
+	})
+}
+
+// Limit sets the bandwidth of one direction, which its busy connections share equally. Zero removes the limit. What was sent before is
+// not affected.
+func (n *Network) Limit(from, to string, bitsPerSecond int64) {
+	n.change(func() { n.line(link{from, to}).bits = bitsPerSecond })
+}
+
+func (n *Network) line(l link) *line {
+	if n.lines[l] == nil {
+		n.lines[l] = &line{}
+	}
+	return n.lines[l]
+}
+
+func (n *Network) oneWay(l link) time.Duration {
+	if l.from == l.to {
+		return 0
+	}
+	return n.base + n.line(l).distance + n.line(l).delay
+}
+
+func (n *Network) latency(l link) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.oneWay(l)
+}
+
+// handshake returns how long a dial takes.
+func (n *Network) handshake(l link) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.oneWay(l) + n.line(l).retransmit(synRetransmit) + n.oneWay(l.back()) + n.line(l.back()).retransmit(synRetransmit)
+}
+
+// send takes over data, and returns it as packets. The turn is the connection's own; see enqueue.
+func (n *Network) send(l link, data []byte, turn *int64) []*packet {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now, way, line := time.Now(), n.oneWay(l), n.line(l)
+	if line.loss == 0 && line.bits == 0 {
+		return []*packet{{data: data, arrives: now.Add(way)}}
+	}
+	var packets []*packet
+	for part := range slices.Chunk(data, packetBytes) {
+		p := &packet{data: part, sent: now, arrives: now.Add(way + line.retransmit(way+n.oneWay(l.back())+minRetransmit))}
+		if line.bits > 0 {
+			line.enqueue(p, now, turn)
+		}
+		packets = append(packets, p)
+	}
+	return packets
+}
+
+func (n *Network) arrival(p *packet) time.Time {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return p.arrives
+}
+
+// retransmit returns how much later a packet arrives because it was lost.
+func (l *line) retransmit(gap time.Duration) (late time.Duration) {
+	for l.loss > 0 && l.random.Float64() < l.loss {
+		late, gap = late+gap, min(2*gap, maxRetransmitGap)
+	}
+	return late
+}
+
+// enqueue is self-clocked fair queueing (Golestani, 1994): a packet's turn is its size after the later of its connection's last turn
+// and the turn being served. With one queue in the order of writing, a snapshot would hold up every heartbeat, because writes never block.
+func (l *line) enqueue(p *packet, now time.Time, turn *int64) {
+	for len(l.queue) > 0 && !l.queue[0].sent.After(now) {
+		l.turn, l.queue = l.queue[0].turn, l.queue[1:]
+	}
+	serving := l.turn
+	if len(l.queue) > 0 {
+		serving = l.queue[0].turn
+	}
+	*turn = max(*turn, serving) + int64(len(p.data))
+	p.turn = *turn
+
+	takes := time.Duration(len(p.data)) * 8 * time.Second / time.Duration(l.bits)
+	i := len(l.queue)
+	for ; i > 0 && l.queue[i-1].turn > p.turn; i-- {
+		l.queue[i-1].postpone(takes)
+	}
+	if i > 0 {
+		p.postpone(l.queue[i-1].sent.Sub(now))
+	}
+	p.postpone(takes)
+	l.queue = slices.Insert(l.queue, i, p)
+}
+
+func (p *packet) postpone(d time.Duration) { p.sent, p.arrives = p.sent.Add(d), p.arrives.Add(d) }
