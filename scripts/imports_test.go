@@ -53,7 +53,7 @@ var layers = map[string][]string{
 // leaves may be imported from any layer, and import only each other.
 var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
-	"fsm/release", "fsm/warrant", "vault/keydates", "vault/quote", "vault/textfile", "vault/wholefile",
+	"fsm/release", "fsm/warrant", "vault/filelock", "vault/keydates", "vault/quote", "vault/textfile", "vault/wholefile",
 }
 
 // within reports whether pkg is one of the folders, or below one.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // ErrInUse: another Token, in this process or another, has the keystore open. Two writers would lose each other's masters.
@@ -16,8 +18,10 @@ func acquireLock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("locking the token: %w", err)
 	}
-	if err := lockFile(f); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %s", err, path), f.Close())
+	if err := filelock.Try(f); errors.Is(err, filelock.ErrHeld) {
+		return nil, errors.Join(fmt.Errorf("%w: %s", ErrInUse, path), f.Close())
+	} else if err != nil {
+		return nil, errors.Join(fmt.Errorf("locking the token: %w: %s", err, path), f.Close())
 	}
 	return f, nil
 }

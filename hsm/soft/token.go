@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/internal/drain"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 var (
@@ -127,7 +128,7 @@ func locked(path string, make func(*Token) error) (*Token, error) {
 	t := newToken(lock)
 	if _, err := erased(func() (*Token, error) { return t, make(t) }); err != nil {
 		t.region.close()
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, filelock.Close(lock))
 	}
 	return t, nil
 }
@@ -277,7 +278,7 @@ func (t *Token) Close() error {
 	t.identity.close()
 	t.exchange.close()
 	t.region.close()
-	if err := t.lock.Close(); err != nil {
+	if err := filelock.Close(t.lock); err != nil {
 		return fmt.Errorf("closing the token: %w", err)
 	}
 	return nil

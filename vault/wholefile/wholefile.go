@@ -19,6 +19,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // privateMode is what a draft has while it is written, and a replaced file.
@@ -45,7 +47,7 @@ func openDraft(path string) (*os.File, error) {
 		return nil, err
 	}
 	if err := claimDraft(f); err != nil {
-		return nil, errors.Join(err, f.Close())
+		return nil, errors.Join(err, filelock.Close(f))
 	}
 	return f, nil
 }
@@ -58,7 +60,7 @@ func dropDraft(path string) error {
 	} else if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer filelock.Close(f)
 	if err := claimDraft(f); err != nil {
 		return err
 	}
@@ -66,7 +68,7 @@ func dropDraft(path string) error {
 }
 
 func claimDraft(f *os.File) error {
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := filelock.Try(f); err != nil {
 		return fmt.Errorf("%w (%w)", ErrBusy, err)
 	}
 	// Between opening and locking another process may have moved it to its place: then it is not the draft any more.
@@ -163,7 +165,7 @@ func place(path string, mode os.FileMode, move func(from, to string) error, writ
 	if err != nil {
 		return err
 	}
-	defer f.Close() // last: the lock keeps others from removing the draft before it is in its place
+	defer filelock.Close(f) // last: the lock keeps others from removing the draft before it is in its place
 	err = write(f)
 	if err == nil {
 		err = errors.Join(f.Chmod(mode), f.Sync())
@@ -234,7 +236,7 @@ func Writable(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.Remove(f.Name()), f.Close())
+	return errors.Join(os.Remove(f.Name()), filelock.Close(f))
 }
 
 // mounted reports whether a file is a mount point, as container engines make one of a single file. Where the kernel does not say, it is none.

@@ -173,3 +173,25 @@ func TestAPlantedDraftGetsNothing(t *testing.T) {
 		t.Errorf("%q, %v", seen, err)
 	}
 }
+
+// TestAWrittenFileIsUnlocked: between fork and exec, a child process has a duplicate of the draft's descriptor. The draft's lock must not
+// stay on the finished file, which conclave bulk locks next.
+func TestAWrittenFileIsUnlocked(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "results")
+	err := wholefile.CreateBy(path, func(w io.Writer) error {
+		child, err := unix.Dup(int(w.(*os.File).Fd()))
+		t.Cleanup(func() { _ = unix.Close(child) })
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		t.Errorf("locking the finished file: %v", err)
+	}
+}

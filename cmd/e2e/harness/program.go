@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // ProgramVariable names the environment variable that holds the absolute path of a program that is already built. The file must be
@@ -79,7 +81,7 @@ func build(ctx context.Context, variant string, flags ...string) (_ string, err 
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
+	defer func() { err = errors.Join(err, filelock.Close(lock)) }()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("locking %s: %w", lock.Name(), err)
 	}

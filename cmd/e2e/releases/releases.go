@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // ErrNoHistory means that the checkout does not hold the released commit.
@@ -96,7 +98,7 @@ func once(path string, create func(temporary string) error) (_ string, err error
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
+	defer func() { err = errors.Join(err, filelock.Close(lock)) }()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("locking %s: %w", lock.Name(), err)
 	}

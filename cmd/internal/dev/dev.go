@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/console"
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // Command is `conclave dev`.
@@ -120,7 +121,7 @@ func Run(ctx context.Context, opt Options) error {
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
+	defer filelock.Close(lock)
 	if err := d.prepare(); err != nil {
 		return err
 	}

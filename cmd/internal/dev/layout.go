@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
@@ -22,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -108,7 +108,7 @@ func (l layout) lock() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := filelock.Try(f); err != nil {
 		b, _ := io.ReadAll(io.LimitReader(f, 32))
 		return nil, errors.Join(fmt.Errorf("conclave dev is %w on %s with pid %s; stop it first, or give another --dir", ErrRunning, l.dir, string(b)), f.Close())
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -98,8 +99,8 @@ func (g *Guide) run(ctx context.Context, cfg config.Config, begin func(log io.Wr
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, log.Close()) }()
-	if err := syscall.Flock(int(log.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	defer func() { err = errors.Join(err, filelock.Close(log)) }()
+	if errors.Is(filelock.Try(log), filelock.ErrHeld) {
 		return fmt.Errorf("another guide is running in %s: use that one, or stop it first", g.options.Dir)
 	}
 	if !g.hasBegun(ctx) {

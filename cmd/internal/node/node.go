@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/feed"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -452,7 +453,7 @@ func (n *node) close() {
 		n.log.Error("closing the reserve for a full disk", "err", err)
 	}
 	if n.place != nil {
-		_ = n.place.Close() // nothing was written
+		_ = filelock.Close(n.place) // nothing was written
 	}
 }
 

@@ -7,9 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/vault/filelock"
 )
 
 // lockPlace locks the directory of the lifecycle log until the process ends, and names that lock. So a later process with the same name knows that this one has ended.
@@ -22,7 +21,7 @@ func (n *node) lockPlace() string {
 		info, err = dir.Stat()
 	}
 	if err == nil {
-		err = unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		err = filelock.Try(dir)
 	}
 	var kernel []byte
 	if err == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -60,7 +61,7 @@ func bulkCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer j.file.Close()
+			defer filelock.Close(j.file)
 			left := slices.DeleteFunc(slices.Clone(j.Keys), func(k chosenKey) bool { return j.before[k.Name].finished() })
 			if len(left) > 0 {
 				if err := e.Decide(cmd.Context(), j.question(left)); err != nil {
@@ -140,7 +141,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer j.file.Close()
+			defer filelock.Close(j.file)
 			e.Say("results go to %s", path)
 			return j.run(cmd.Context(), &b, c)
 		}),

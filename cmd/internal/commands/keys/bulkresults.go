@@ -10,10 +10,9 @@ import (
 	"os"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -58,10 +57,10 @@ func openJournal(path string) (_ *journal, err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = f.Close() // nothing was written
+			_ = filelock.Close(f) // nothing was written
 		}
 	}()
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := filelock.Try(f); err != nil {
 		return nil, fmt.Errorf("another process is using %s (%w); wait until it finishes", path, err)
 	}
 	info, err := f.Stat()

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/filelock"
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -217,9 +217,8 @@ func (f certificateFiles) lock(ctx context.Context) (unlock func(), err error) {
 		return nil, cli.NotWritten(f.key, err)
 	}
 	for {
-		err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if !errors.Is(err, unix.EWOULDBLOCK) { // or this file system has no locks
-			return func() { _ = dir.Close() }, nil
+		if !errors.Is(filelock.Try(dir), filelock.ErrHeld) { // or this file system has no locks
+			return func() { _ = filelock.Close(dir) }, nil
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
