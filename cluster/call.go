@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// leaderWait is how long a caller waits for an election to end: on a LAN one takes about a second.
-	leaderWait = 2 * time.Second
 	// leaderRetry is the pause before the same answer is asked for again.
 	leaderRetry = 50 * time.Millisecond
 	// callTimeout bounds a call whose context has no deadline.
@@ -25,12 +23,15 @@ var (
 	errReplaced     = errors.New("the leader was replaced during the call")
 )
 
+// leaderWait is how long a caller waits for an election to end: 2 s in one site, where an election takes about a second.
+func (n *Node) leaderWait() time.Duration { return 4 * n.timers().Heartbeat }
+
 // Call has the node's Handler answer. The error is ErrUnreachable if it did not, and a *RemoteError if the handler returned one.
 func (n *Node) Call(ctx context.Context, to NodeID, kind string, payload []byte) ([]byte, error) {
 	return n.call(ctx, to, &callRequest{Kind: kind, Payload: payload})
 }
 
-// CallLeader has the leader's Handler answer, wherever it is. It waits up to two seconds for an election to end. A node that
+// CallLeader has the leader's Handler answer, wherever it is. It waits up to leaderWait for an election to end. A node that
 // does not lead any more has not handled the call, so it is sent to the next one; a call that broke off is not sent again, and
 // its error is ErrOutcomeUnknown.
 func (n *Node) CallLeader(ctx context.Context, kind string, payload []byte) (reply []byte, err error) {
@@ -90,7 +91,7 @@ func rpcError(ctx context.Context, err error) error {
 }
 
 // whileLeads runs do with a context that ends some time after another leader has become known: one that was paused or cut off
-// would keep its callers waiting until their deadline. The time lets a leader that only handed over finish its answer.
+// would keep its callers waiting until their deadline. The time lets a leader that only handed over finish its answer; a lost one gets none.
 func (n *Node) whileLeads(ctx context.Context, leader NodeID, do func(context.Context) error) error {
 	if leader == n.cfg.ID {
 		return do(ctx)
@@ -103,7 +104,7 @@ func (n *Node) whileLeads(ctx context.Context, leader NodeID, do func(context.Co
 		for {
 			changed := n.leadership.Wait()
 			if now, known := n.Leader(); known && now != leader {
-				if pause(ctx, n.cfg.Timers.Heartbeat) {
+				if n.links.lost(leader) || pause(ctx, n.timers().Heartbeat) {
 					cancel(errReplaced)
 				}
 				return
@@ -121,7 +122,7 @@ func (n *Node) whileLeads(ctx context.Context, leader NodeID, do func(context.Co
 // onLeader runs do with the believed leader until it is answered by one that leads. do must be safe to repeat after
 // ErrNotLeader and after ErrUnreachable without ErrOutcomeUnknown.
 func (n *Node) onLeader(ctx context.Context, do func(context.Context, NodeID) error) error {
-	limit := time.After(leaderWait)
+	limit := time.After(n.leaderWait())
 	err := ErrNoLeader
 	for {
 		changed := n.leadership.Wait()

@@ -34,7 +34,7 @@ func (n *Node) tip() (tip, error) {
 }
 
 func (n *Node) tipOf(ctx context.Context, leader NodeID) (tip, error) {
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.confirmTime())
 	defer cancel()
 	return ask[tip](ctx, n, n.control, leader, methodTip, nothing{})
 }
@@ -79,22 +79,20 @@ func (n *Node) catchUp(ctx context.Context) error {
 			}
 		}
 		if want.Term != 0 && r.AppliedIndex() >= max(want.Index, n.cfg.Recorded) {
-			return n.caughtUp(r)
+			return n.caughtUp()
 		}
 	}
 	return nil
 }
 
-func (n *Node) caughtUp(r *raft.Raft) error {
+func (n *Node) caughtUp() error {
 	if err := n.disk.caughtUp(); err != nil {
 		return err
 	}
-	timers := r.ReloadableConfig()
-	timers.HeartbeatTimeout, timers.ElectionTimeout = n.cfg.Timers.Heartbeat, n.cfg.Timers.Election
-	if err := r.ReloadConfig(timers); err != nil {
-		return fmt.Errorf("raft's timers: %w", err)
-	}
 	n.behind.Store(false)
+	if err := n.fitTimers(); err != nil {
+		return err
+	}
 	poke(n.Leases.renewNow) // a leader gives its vote to who says so
 	n.log.Info("this node has caught up and votes again", "applied", n.cfg.Applied())
 	return nil

@@ -65,30 +65,6 @@ type Storage struct {
 	Snapshots raft.SnapshotStore
 }
 
-// Timers of raft. The zero value is LAN().
-type Timers struct {
-	Heartbeat   time.Duration // a follower that hears nothing for so long asks for votes
-	Election    time.Duration // a candidate without a result for so long asks again; ≥ Heartbeat
-	LeaderLease time.Duration // a leader without contact to a majority for so long steps down; ≤ Heartbeat
-	Commit      time.Duration // followers hear of a commit that nothing follows after so long, or when they wait for it (tell.go)
-}
-
-// LAN is for nodes within a few milliseconds of each other.
-func LAN() Timers {
-	return Timers{
-		Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond,
-		LeaderLease: 250 * time.Millisecond, Commit: 50 * time.Millisecond,
-	}
-}
-
-// WAN is for datacenters up to some 200 ms apart; combine it with a serving lease of 10 s.
-func WAN() Timers {
-	return Timers{
-		Heartbeat: 2500 * time.Millisecond, Election: 2500 * time.Millisecond,
-		LeaderLease: 1250 * time.Millisecond, Commit: 100 * time.Millisecond,
-	}
-}
-
 // Limits of what crosses the cluster port.
 const (
 	// MaxMessageBytes bounds the payload of a call: the largest is a page of the catalog, and without a bound one peer could take
@@ -176,10 +152,15 @@ type Config struct {
 	Bootstrap bool
 	// PreferLeader: the leadership is handed over to this node when it has been fit for it for some seconds.
 	PreferLeader bool
-	// Timers is LAN() if zero.
+	// Timers override those that fit the measured round trips, unless they are zero.
 	Timers Timers
-	// Lease is lease.Default() if zero. Equal on every node.
+	// Lease is lease.Default() if zero. Only tests set it, and equally on every node.
 	Lease lease.Config
+	// LeaseLength is the length of serving leases by the visible state and, while that is lease.Shortening, the index since which it is.
+	// Nil: always lease.Short.
+	LeaseLength func() (length lease.Length, shortened uint64)
+	// ChangeLease commits a change of LeaseLength, on the leader. It may block until its context ends. Nil: the length never changes.
+	ChangeLease func(context.Context, LeaseChange) error
 	// SnapshotThreshold is how many entries after a snapshot make the next one due; 8192 if zero.
 	SnapshotThreshold uint64
 	// TrailingLogs is how many entries a snapshot leaves for followers that are a little behind; 10240 if zero.
@@ -201,7 +182,6 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	setDefault(&c.Timers, LAN())
 	setDefault(&c.Lease, lease.Default())
 	setDefault(&c.SnapshotThreshold, 8192)
 	setDefault(&c.TrailingLogs, 10240)
@@ -209,6 +189,9 @@ func (c *Config) setDefaults() {
 	setDefault(&c.EraseEvery, DefaultEraseEvery)
 	if c.EraseNow == nil {
 		c.EraseNow = func() bool { return false }
+	}
+	if c.LeaseLength == nil {
+		c.LeaseLength = func() (lease.Length, uint64) { return lease.Short, 0 }
 	}
 	if c.Network == nil {
 		c.Network = &tcp{}

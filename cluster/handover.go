@@ -62,13 +62,13 @@ func (s *peerServer) candidacy(ctx context.Context, than *rank) (*answer[candida
 	return answered(ctx, c, nil)
 }
 
-// reached are the members that answer this node, itself among them.
+// reached are the members that answer this node without a relay, itself among them.
 func (s *handover) reached(ctx context.Context) []NodeID {
 	n := s.node
 	var mu sync.Mutex
 	all := []NodeID{n.cfg.ID}
-	s.askOthers(ctx, n.cfg.Timers.Heartbeat, func(ctx context.Context, m Member) {
-		if _, err := ask[uint64](ctx, n, n.control, m.ID, methodEcho, nothing{}); err == nil {
+	s.askOthers(ctx, n.timers().Heartbeat, func(ctx context.Context, m Member) {
+		if _, err := ask[uint64](ctx, n, n.links.probes, m.ID, methodEcho, nothing{}); err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, m.ID)
@@ -102,7 +102,7 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 	var mu sync.Mutex
 	found := map[NodeID]candidacy{}
 	best := own + 1
-	s.askOthers(ctx, 2*n.cfg.Timers.Heartbeat, func(ctx context.Context, m Member) {
+	s.askOthers(ctx, 2*n.timers().Heartbeat, func(ctx context.Context, m Member) {
 		if !slices.Contains(voters, m.ID) || !standings.Votes(m.ID) || !standings.CaughtUp(m.ID) || m.Leaving != 0 {
 			return
 		}
@@ -149,7 +149,7 @@ func (s *handover) loop(ctx context.Context) error {
 }
 
 func (s *handover) handOver(ctx context.Context, id NodeID) error {
-	ctx, cancel := context.WithTimeout(ctx, s.node.cfg.Timers.Election)
+	ctx, cancel := context.WithTimeout(ctx, s.node.timers().Election)
 	defer cancel()
 	to := find(s.node.servers(), id)
 	_, err := s.node.ask(ctx, func(r *raft.Raft) raft.Future { return r.LeadershipTransferToServer(to.ID, to.Address) })

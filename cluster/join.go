@@ -87,7 +87,7 @@ func JoinCall(ctx context.Context, network Network, addr string, member Fingerpr
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	// Connected here and not by gRPC, whose errors would hide why a node was refused.
-	conn, err := dialTLS(ctx, network, addr, pinned(member))
+	conn, err := dialTLS(ctx, network.Dial, addr, pinned(member))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}

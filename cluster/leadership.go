@@ -34,7 +34,7 @@ func (n *Node) Leader() (NodeID, bool) {
 		return "", false
 	}
 	_, id := r.LeaderWithID()
-	if n.behind.Load() && time.Since(r.LastContact()) > n.cfg.Timers.Heartbeat {
+	if n.behind.Load() && time.Since(r.LastContact()) > n.timers().Heartbeat {
 		return "", false // raft itself forgets a leader only when it asks for votes
 	}
 	return nodeOf(id), id != ""
@@ -116,6 +116,10 @@ func (n *Node) watchLeadership(ctx context.Context) error {
 	r.RegisterObserver(observer)
 	defer r.DeregisterObserver(observer)
 	for {
+		if err := n.fitTimers(); err != nil {
+			return err
+		}
+		n.leadership.Broadcast() // callers need not wait for the barrier below to learn who leads
 		n.settleTenure(ctx, r)
 		n.leadership.Broadcast()
 		poke(n.Leases.renewNow)
@@ -137,7 +141,7 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 		return
 	}
 	elected := n.cfg.Clock.Now() // after the election, so waiting from here is never too short
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timers.Election)
+	ctx, cancel := context.WithTimeout(ctx, n.timers().Election)
 	defer cancel()
 	if err := n.Barrier(ctx); err != nil {
 		return // the next tick tries again, if this node still leads
@@ -150,6 +154,7 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 	table.Inherit(n.cfg.Floor())
 	table.Withhold(n.Leases.withheld)
 	table.Incumbents(n.Leases.incumbent)
+	table.Lengths(n.Leases.lengths())
 	n.tenure.Store(table)
 	n.log.Info("leading", "term", term)
 }

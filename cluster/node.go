@@ -18,12 +18,8 @@ import (
 	"github.com/conclave-vault/conclave/cluster/refusal"
 )
 
-const (
-	// handoverTime bounds the attempt of a leaving leader to name its successor, which spares the others an election.
-	handoverTime = 500 * time.Millisecond
-	// drainTime bounds the wait for answers that raft still owes.
-	drainTime = time.Second
-)
+// drainTime bounds the wait for answers that raft still owes.
+const drainTime = time.Second
 
 // Node is this process's part in the cluster. Its methods may be used while Run runs; before and after they return ErrStopped
 // or the zero value.
@@ -37,6 +33,8 @@ type Node struct {
 	disk      *disk
 	logs      raft.LogStore
 	behind    atomic.Bool // the storage lacks something that raft had acknowledged
+	distant   atomic.Bool // the round trips call for WAN()
+	fitting   sync.Mutex  // held while raft's timers are reloaded
 
 	raft     atomic.Pointer[raft.Raft]
 	stream   atomic.Pointer[raftStream]
@@ -45,6 +43,8 @@ type Node struct {
 	futures  *futures
 	members  *membership
 	handover *handover
+	links    *links
+	failover *failover
 	control  *pool // renewals and reads
 	bulk     *pool // calls
 
@@ -84,7 +84,8 @@ func New(cfg Config) (*Node, error) {
 		applied:  newSignal(), leadership: newSignal(), stopped: make(chan struct{}), asking: make(chan struct{}, 1),
 	}
 	n.members, n.teller = &membership{node: n, vouched: newVouching(), strangers: newVouching(), asking: make(chan struct{}, maxAsking)}, newTeller(n)
-	n.control, n.bulk = newPool(n.dialNode), newPool(n.dialNode)
+	n.control, n.bulk = newPool(n.dialNode, n.connectTime), newPool(n.dialNode, n.connectTime)
+	n.links = newLinks(n)
 	n.reads, n.confirms = newFlight(n.stopped, n.askReadIndex), newFlight(n.stopped, n.confirm)
 	n.self = serverID(cfg.ID, n.identity.self())
 	if err := n.open(); err != nil {
@@ -139,18 +140,6 @@ func (n *Node) dialRaft(ctx context.Context, to raft.Server) (net.Conn, error) {
 	return n.dial(ctx, protoRaft, to)
 }
 
-func (n *Node) dial(ctx context.Context, proto string, to raft.Server) (net.Conn, error) {
-	conn, addr, err := dialAny(ctx, n.addresses(to), func(ctx context.Context, addr string) (net.Conn, error) {
-		return dialTLS(ctx, n.cfg.Network, addr, n.identity.client(proto, to.ID))
-	})
-	if err != nil {
-		return nil, err
-	}
-	n.members.places.note(machineIn(to.ID), addr)
-	n.port.known.note(hostOf(conn.RemoteAddr())) // it is going to dial from there, too
-	return conn, nil
-}
-
 // Run takes part in the cluster until ctx ends, which is no error, or until the node must stop: the disk has failed, or the
 // port. It owns every goroutine of the node and closes everything before it returns.
 func (n *Node) Run(ctx context.Context) (err error) {
@@ -164,6 +153,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return err
 	}
 	n.raft.Store(e.raft)
+	n.failover = &failover{node: n, start: e.transport.heard}
 	servers := map[string]*grpc.Server{
 		protoNode: newPeerServer(n), protoStranger: newStrangerServer(n), protoJoin: newJoinServer(n.cfg.JoinHandler, n.port.refusals),
 	}
@@ -173,6 +163,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer hangUp()
 	outer, serving := errgroup.WithContext(serving)
 	outer.Go(func() error { return n.port.serve(serving) })
+	outer.Go(func() error { return n.serveRelay(serving) })
 	for proto, s := range servers {
 		outer.Go(func() error { return serveQueue(s, n.port.queues[proto]) })
 	}
@@ -190,6 +181,7 @@ func (n *Node) work(ctx, serving context.Context) error {
 	inner, ctx := errgroup.WithContext(ctx)
 	for _, loop := range []func(context.Context) error{
 		n.watchLeadership, n.Leases.renewLoop, n.reconcileLoop, n.Gossip.loop, n.reads.loop, n.confirms.loop, n.teller.loop, n.watchDisk, n.Leases.watchClocks, n.catchUp, n.compact, n.announce, n.handover.loop, n.Eraser.loop,
+		n.links.loop, n.failover.loop, n.Leases.lengthLoop,
 	} {
 		inner.Go(func() error { return loop(ctx) })
 	}
@@ -238,6 +230,7 @@ func (n *Node) shutdown(ctx context.Context, e *engine, servers map[string]*grpc
 	n.tenure.Store(nil)
 	n.control.close()
 	n.bulk.close()
+	n.links.probes.close()
 	n.port.close()
 	for _, s := range servers {
 		s.Stop()
@@ -251,7 +244,7 @@ func (n *Node) handOver(ctx context.Context) {
 	if !n.IsLeader() || len(n.Voters()) < 2 || n.disk.fault.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, handoverTime)
+	ctx, cancel := context.WithTimeout(ctx, n.timers().Heartbeat) // it spares the others an election, and must not take longer than one
 	defer cancel()
 	if err := n.StepDown(ctx); err != nil {
 		n.log.Debug("leadership was not handed over", "err", err)

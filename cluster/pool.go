@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// connectTimeout bounds the wait for a connection to a node.
-	connectTimeout = 2 * time.Second
+	// connectTimeout is gRPC's bound on connecting. It is above any pool.within, and leaves a round trip for HTTP/2.
+	connectTimeout = handshakeTimeout + time.Second
 	// keepaliveTime and keepaliveTimeout find connections whose other end is gone without a word.
 	keepaliveTime    = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
@@ -24,9 +24,10 @@ const (
 	frameSlack = 64 << 10
 )
 
-// pool holds one connection per node. There are two pools, so that large calls cannot hold up renewals.
+// pool holds one connection per node. Calls have their own pool, so that large calls cannot hold up renewals.
 type pool struct {
-	dial func(ctx context.Context, to raft.Server) (net.Conn, error)
+	dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
+	within func() time.Duration // bounds a dial, and a caller's wait for one
 
 	mu     sync.Mutex
 	closed bool
@@ -39,8 +40,8 @@ type link struct {
 	failed *signal // an attempt to connect has failed
 }
 
-func newPool(dial func(context.Context, raft.Server) (net.Conn, error)) *pool {
-	return &pool{dial: dial, links: make(map[NodeID]*link)}
+func newPool(dial func(context.Context, raft.Server) (net.Conn, error), within func() time.Duration) *pool {
+	return &pool{dial: dial, within: within, links: make(map[NodeID]*link)}
 }
 
 // get returns a connection that is there, so that a request which then fails is known to have been sent.
@@ -49,7 +50,7 @@ func (p *pool) get(ctx context.Context, to raft.Server) (*grpc.ClientConn, error
 	if err != nil {
 		return nil, err
 	}
-	if err := l.connected(ctx); err != nil {
+	if err := l.connected(ctx, p.within()); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, nodeOf(to.ID), err)
 	}
 	return l.conn, nil
@@ -72,6 +73,8 @@ func (p *pool) link(to raft.Server) (*link, error) {
 	l := &link{to: to, failed: newSignal()}
 	var err error
 	l.conn, err = grpc.NewClient("passthrough:///"+string(to.Address), clientOptions(func(ctx context.Context, _ string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, p.within())
+		defer cancel()
 		conn, err := p.dial(ctx, to)
 		if err != nil {
 			l.failed.Broadcast()
@@ -104,12 +107,12 @@ func clientOptions(dial func(context.Context, string) (net.Conn, error), limit i
 
 // connected waits for the connection, through one failed attempt at most. gRPC's word alone does not tell of one: once an attempt has
 // failed a connection stays in TransientFailure, through all further attempts, until it is Ready.
-func (l *link) connected(ctx context.Context) error {
+func (l *link) connected(ctx context.Context, within time.Duration) error {
 	found := l.conn.GetState()
 	if found == connectivity.Ready { // as nearly always
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	failed := l.failed.Wait()
 	var watch sync.WaitGroup

@@ -33,7 +33,7 @@ const (
 	// acceptPause is the wait after a failed accept (out of descriptors, say), so that the loop cannot spin.
 	acceptPause = 50 * time.Millisecond
 	// maxConnsPerPeer bounds those of one member and protocol. Raft keeps raftConnsPerNode and opens a few more for votes and
-	// snapshots, calls take two; the rest are what a broken network has left behind. One too many ends the oldest, so that the
+	// snapshots, calls and probes take three; the rest are what a broken network has left behind. One too many ends the oldest, so that the
 	// dead cannot keep the living out.
 	maxConnsPerPeer = 12
 	// lingerTime and lingerBytes bound how long and for how much a refused connection is kept, so that the peer reads the alert: closing
@@ -73,7 +73,7 @@ func newPort(l net.Listener, i *identity, admit func(context.Context, string, No
 		members:   lobby.New[*trackedConn](maxHandshakes, maxHandshakesPerHost),
 		strangers: lobby.New[*trackedConn](maxHandshakes, maxHandshakesPerHost),
 	}
-	for _, proto := range []string{protoRaft, protoNode, protoStranger, protoJoin} {
+	for _, proto := range []string{protoRaft, protoNode, protoRelay, protoStranger, protoJoin} {
 		p.queues[proto] = newConnQueue(l.Addr())
 	}
 	return p
@@ -203,7 +203,7 @@ func (p *port) recognise(ctx context.Context, tracked *trackedConn, conn *tls.Co
 	case err == nil:
 		tracked.member.Store(true)
 		p.known.note(tracked.host)
-	case c.proto == protoRaft:
+	case c.proto != protoNode:
 		return nil, err
 	default: // it may have been a member, or be one that this node has not heard of yet, and is told why it is not served
 		c.proto = protoStranger
@@ -267,12 +267,16 @@ func (p *port) place(t *trackedConn, c *peerConn) (oldest *trackedConn, err erro
 	defer p.mu.Unlock()
 	stranger := c.proto == protoJoin || c.proto == protoStranger
 	same := p.matching(func(o *trackedConn) bool { return o.proto == c.proto && (stranger || o.machine == c.machine) })
+	most := maxConnsPerPeer
+	if c.proto == protoRelay {
+		most = maxRelayed
+	}
 	switch {
 	case t.evicted != nil: // just now
 		return nil, t.evicted
 	case stranger && len(same) >= maxStrangers:
 		return nil, fmt.Errorf("%w: %d from nodes that are not members", errPortFull, maxStrangers)
-	case !stranger && len(same) >= maxConnsPerPeer:
+	case !stranger && len(same) >= most:
 		oldest = slices.MinFunc(same, byArrival)
 	}
 	t.lobby.Leave(t)

@@ -24,6 +24,7 @@ const (
 	methodVouch     = "/conclave.cluster.v1.Peer/Vouch"     // asks what a machine is now, by a state that is current
 	methodHere      = "/conclave.cluster.v1.Peer/Here"      // says where the calling member is found now
 	methodFence     = "/conclave.cluster.v1.Peer/Fence"     // asks the node to use nothing of a subject before it has applied an index
+	methodProbe     = "/conclave.cluster.v1.Peer/Probe"     // measures the round trip, and asks whom the node reaches
 
 	methodCandidacy = "/conclave.cluster.v1.Peer/Candidacy" // asks how much the node is wanted as leader, and whom it reaches
 

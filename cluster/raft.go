@@ -24,6 +24,7 @@ const (
 type engine struct {
 	raft      *raft.Raft
 	transport *raftTransport
+	beats     *heartbeats
 	stream    *raftStream
 	screening sync.WaitGroup
 	unscreen  context.CancelFunc
@@ -44,11 +45,12 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 	n.stream.Store(stream)
 	n.wire.Store(transport)
 	e := &engine{transport: &raftTransport{
-		NetworkTransport: transport, within: n.cfg.Timers.Heartbeat, heard: make(chan raft.RPC), sends: n.sendsTo, confirmed: n.teller.confirmed, term: n.term, refused: n.refusedRaft,
+		NetworkTransport: transport, within: func() time.Duration { return n.timers().Heartbeat }, heard: make(chan raft.RPC), sends: n.sendsTo, confirmed: n.teller.confirmed, term: n.term, refused: n.refusedRaft,
 		undoes: n.members.undoes, trim: n.Eraser.trim, hasCut: n.Eraser.hasCut,
 		mayLead:  func(id raft.ServerID) bool { return n.members.mayLead(n.members.known(), machineIn(id)) },
-		abstains: func() bool { return n.Leases.unheard.abstains() || n.disk.stuck() != nil }, stuck: n.disk.stuck,
+		abstains: n.abstains, stuck: n.disk.stuck,
 	}, stream: stream}
+	e.beats = &heartbeats{raftTransport: e.transport, timers: n.timers}
 	ctx, e.unscreen = context.WithCancel(ctx)
 	e.screening.Go(func() { e.transport.screen(ctx, n.behind.Load) })
 	if err := n.bootstrap(transport); err != nil {
@@ -56,7 +58,7 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 		return nil, err
 	}
 	fsm := &commandFSM{inner: n.cfg.FSM, applied: n.NotifyApplied}
-	r, err := raft.NewRaft(n.raftConfig(), fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, e.transport)
+	r, err := raft.NewRaft(n.raftConfig(), fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, e.beats)
 	if err != nil {
 		e.closeTransport()
 		return nil, fmt.Errorf("starting raft: %w", err)
@@ -68,13 +70,9 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = n.self
-	c.HeartbeatTimeout = n.cfg.Timers.Heartbeat
-	c.ElectionTimeout = n.cfg.Timers.Election
-	if n.behind.Load() {
-		c.HeartbeatTimeout, c.ElectionTimeout = never, never
-	}
-	c.LeaderLeaseTimeout = n.cfg.Timers.LeaderLease
-	c.CommitTimeout = 5 * n.cfg.Timers.Commit // also the pause before entries that did not arrive are sent again
+	timers := n.raftTimers()
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timers.Heartbeat, timers.Election, timers.LeaderLease
+	c.CommitTimeout = 5 * timers.Commit // also the pause before entries that did not arrive are sent again
 	c.SnapshotInterval = n.cfg.SnapshotInterval
 	c.SnapshotThreshold = n.cfg.SnapshotThreshold
 	c.TrailingLogs = n.cfg.TrailingLogs
@@ -107,6 +105,7 @@ func (n *Node) bootstrap(transport raft.Transport) error {
 func (e *engine) stop() error {
 	stopping := e.raft.Shutdown()
 	e.closeTransport()
+	defer e.beats.sending.Wait()
 	return stopping.Error()
 }
 

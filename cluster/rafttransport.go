@@ -22,7 +22,7 @@ import (
 type raftTransport struct {
 	*raft.NetworkTransport
 	// within bounds from when on a failure is an answer: a dead connection fails within a round trip, what takes longer was sent and not answered.
-	within time.Duration
+	within func() time.Duration
 	// sends reports whether this node still leads in a term and has a server to send entries to.
 	sends func(term uint64, to raft.ServerID) bool
 	// confirmed is called after each message that a follower has taken.
@@ -289,7 +289,7 @@ func heartbeat(q *raft.AppendEntriesRequest) bool {
 func (t *raftTransport) untilAlive(send func() error) (err error) {
 	began := time.Now()
 	for range raftConnsPerNode + 1 {
-		if err = send(); !diedUnder(err) || time.Since(began) > t.within {
+		if err = send(); !diedUnder(err) || time.Since(began) > t.within() {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func TestOnlyDeadConnectionsAreTriedAgain(t *testing.T) {
 		"reset": {reset, raftConnsPerNode + 1}, "closed": {io.EOF, raftConnsPerNode + 1},
 	} {
 		sent := 0
-		a := &raftTransport{within: time.Hour}
+		a := &raftTransport{within: func() time.Duration { return time.Hour }}
 		if err := a.untilAlive(func() error { sent++; return c.err }); !errors.Is(err, c.err) || sent != c.sent {
 			t.Errorf("%s: sent %d times, want %d: %v", name, sent, c.sent, err)
 		}

@@ -10,12 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const (
-	// readTimeout bounds a round of ReadIndex on the asking node, an election included.
-	readTimeout = leaderWait
-	// confirmTimeout bounds the leader's question to the voters.
-	confirmTimeout = time.Second
-)
+// confirmTime bounds the leader's question to the voters.
+func (n *Node) confirmTime() time.Duration { return 2 * n.timers().Heartbeat }
 
 // ReadIndex returns the index of the last command that the leader had committed when it was called. Whoever has applied it sees
 // everything that was acknowledged before the call, through whatever node. The error is ErrNoLeader if it cannot be asked, with this node's Trouble.
@@ -31,7 +27,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 
 // askReadIndex is one round, shared by all callers that came before it started.
 func (n *Node) askReadIndex(ctx context.Context) (index uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.leaderWait()) // an election included
 	defer cancel()
 	err = n.onLeader(ctx, func(ctx context.Context, leader NodeID) error {
 		if leader == n.cfg.ID {
@@ -72,7 +68,7 @@ func (n *Node) confirm(ctx context.Context) (uint64, error) {
 // majorityWithin asks every voter for its term and reports whether a majority is not above term.
 func (n *Node) majorityWithin(ctx context.Context, term uint64) bool {
 	voters := n.Voters()
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.confirmTime())
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()

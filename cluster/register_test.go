@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
+	"github.com/conclave-vault/conclave/cluster/lease"
 )
 
 // registerState is the visible state of a register: a value, who belongs to the cluster, and two indexes.
@@ -23,6 +24,9 @@ type registerState struct {
 	Floor   uint64
 	Members map[cluster.NodeID]string
 	Orders  map[cluster.NodeID]cluster.Member // what members were ordered, beside being members
+
+	Length      lease.Length // "length N" sets it
+	LengthSince uint64
 }
 
 // register is a small state machine: "set X", "forbid X" (a restriction), "add ID ADDR", "remove ID" (a restriction), "drain ID" (a
@@ -30,6 +34,7 @@ type registerState struct {
 type register struct {
 	t        testing.TB
 	machines *clustertest.Machines // knows the keys of members
+	node     *cluster.Node         // whose state machine it is
 	state    atomic.Pointer[registerState]
 	stall    atomic.Pointer[chan struct{}] // when set, applying waits for it
 }
@@ -85,6 +90,8 @@ func (s *registerState) apply(l *raft.Log) {
 		s.Value = words[1]
 	case "forbid":
 		s.Value, s.Floor = words[1], l.Index
+	case "length":
+		s.Length, s.LengthSince = lease.Length(words[1][0]-'0'), l.Index
 	case "add":
 		if s.Members == nil {
 			s.Members = make(map[cluster.NodeID]string)

@@ -243,7 +243,7 @@ func (n *Node) Meet(ctx context.Context, to Member) (Standing, error) {
 
 // callOnce has a connection to a machine that need not be a member. ErrUnreachable: it is not there.
 func callOnce(ctx context.Context, network Network, self *identity, to Member, do func(*grpc.ClientConn) error) error {
-	conn, err := dialTLS(ctx, network, to.Addr, self.client(protoNode, to.server().ID))
+	conn, err := dialTLS(ctx, network.Dial, to.Addr, self.client(protoNode, to.server().ID))
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrUnreachable, to.ID, err)
 	}

@@ -22,6 +22,7 @@ type Leases struct {
 	floor    atomic.Uint64 // last one seen
 	reported *signal       // a node renewed its lease here
 	unheard  unheard
+	granter  NodeID      // the last leader that the renewing goroutine knew
 	disputed atomic.Bool // see Disputed
 	fencing  sync.Map    // indexes of the restrictions whose fences are being put up
 
@@ -90,11 +91,11 @@ func (l *Leases) judge(h lease.History) lease.Judgement {
 func (l *Leases) renewLoop(ctx context.Context) error {
 	misses := 0
 	for {
-		err := l.renew(ctx)
+		err := l.renew(ctx, misses)
 		if disputed := errors.Is(err, lease.ErrDisputed) || errors.Is(err, lease.ErrOutvoted); disputed || err == nil {
 			l.disputed.Store(disputed)
 		}
-		if l.unheard.tooLong(l.node.IsLeader(), errors.Is(err, lease.ErrNoEvidence), 2*l.cfg.Lease.D) {
+		if l.unheard.tooLong(l.node.IsLeader(), errors.Is(err, lease.ErrNoEvidence), 16*l.node.patience()) {
 			l.log.Warn("this node leads, and the others do not reach it: is its cluster port behind a firewall? It hands the leadership over, because nobody else can get a lease")
 			l.node.handOver(ctx)
 		}
@@ -186,32 +187,50 @@ func (l *Leases) suspect(misses int, err error) {
 	}
 }
 
-// renew does one renewal with the believed leader.
-func (l *Leases) renew(ctx context.Context) error {
-	leader, known := l.node.Leader()
-	if !known {
+// renew does one renewal with the believed leader. Across sites, raft may forget a leader that only some lost packets hide, so the node
+// goes on asking the last one.
+func (l *Leases) renew(ctx context.Context, misses int) error {
+	if leader, known := l.node.Leader(); known {
+		l.granter = leader
+	} else if l.granter == "" || l.granter == l.cfg.ID || !l.node.AcrossSites() {
 		return ErrNoLeader
 	}
-	// Below two periods, so that one lost message costs one renewal and not the lease.
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.Lease.Period()*3/2)
+	ctx, cancel := context.WithTimeout(ctx, l.node.answerTime())
 	defer cancel()
 	request := l.holder.Renew(l.node.Term, l.cfg.Applied)
 	request.Whole = !l.node.behind.Load()
 	if h := l.cfg.History; h != nil {
 		request.History.Index, request.History.Size, request.History.Root = h.History()
 	}
-	grant, err := l.requestGrant(ctx, leader, request)
+	grant, err := l.requestGrant(ctx, l.connections(misses), request)
 	if err != nil {
 		return err
+	}
+	if !grant.Zero() {
+		// A grant can overtake the commit of a restriction. While restrictions follow each other, that could happen to every grant.
+		_ = l.node.WaitApplied(ctx, grant.Floor) // Install checks it
 	}
 	return l.holder.Install(grant, l.cfg.Applied)
 }
 
-func (l *Leases) requestGrant(ctx context.Context, leader NodeID, r lease.Renew) (lease.Grant, error) {
-	if leader == l.cfg.ID {
+// connections chooses the pool for a renewal. After a miss it tries the probes' connection, because lost packets can stall one connection
+// for seconds while others work, and a new one would take several round trips.
+func (l *Leases) connections(misses int) *pool {
+	if p := l.node.links.peer(l.granter); misses%2 == 1 && p != nil && p.quiet() < l.node.silence()/2 {
+		return l.node.links.probes
+	}
+	return l.node.control
+}
+
+func (l *Leases) requestGrant(ctx context.Context, p *pool, r lease.Renew) (lease.Grant, error) {
+	if l.granter == l.cfg.ID {
 		return l.grant(r)
 	}
-	reply, err := ask[renewReply](ctx, l.node, l.node.control, leader, methodRenew, r)
+	var reply renewReply
+	err := l.node.whileLeads(ctx, l.granter, func(ctx context.Context) (err error) {
+		reply, err = ask[renewReply](ctx, l.node, p, l.granter, methodRenew, r)
+		return err
+	})
 	if doubt := l.hear(reply.Clock, reply.Others); doubt != nil { // a refusal shows as much as a grant
 		return lease.Grant{}, doubt
 	}

@@ -50,7 +50,7 @@ func newPeerServer(n *Node) *grpc.Server {
 		serve(methodCall, (*peerServer).call), serve(methodRenew, (*peerServer).renew), serve(methodReadIndex, (*peerServer).readIndex),
 		serve(methodEcho, (*peerServer).echo), serve(methodTip, (*peerServer).tip), serve(methodVouch, (*peerServer).vouch),
 		serve(methodFence, (*peerServer).fence), serve(methodStanding, (*peerServer).standing),
-		serve(methodHere, (*peerServer).here), serve(methodCandidacy, (*peerServer).candidacy),
+		serve(methodHere, (*peerServer).here), serve(methodCandidacy, (*peerServer).candidacy), serve(methodProbe, (*peerServer).probe),
 	), s)
 	return server
 }
@@ -72,8 +72,8 @@ func (n *Node) serves(ctx context.Context, method string) (NodeID, error) {
 	if err == nil {
 		return id, nil
 	}
-	// Who asks about members may be new, and not known here yet: that is no attempt at anything.
-	if p, ok := peer.FromContext(ctx); ok && method != methodVouch {
+	// Who asks about members, or probes, may be new, and not known here yet: that is no attempt at anything.
+	if p, ok := peer.FromContext(ctx); ok && method != methodVouch && method != methodProbe {
 		n.port.refusals.Refused(p.Addr, method, err)
 	}
 	return "", status.Error(codes.PermissionDenied, err.Error())
@@ -127,6 +127,7 @@ func (s *peerServer) renew(ctx context.Context, r *lease.Renew) (*answer[renewRe
 	for k := range r.Remaining {
 		r.Remaining[k] = max(0, r.Remaining[k]) // below zero it would be an entry that has run out already
 	}
+	s.node.Leases.notePatience(ctx, caller(ctx))
 	grant, err := s.node.Leases.grant(*r)
 	if err != nil {
 		err = ErrNotLeader // for this node, whatever the reason

@@ -73,7 +73,7 @@ func (t *teller) loop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if !pause(ctx, t.node.cfg.Timers.Commit) { // entries that follow say it too
+		if !pause(ctx, t.node.timers().Commit) { // entries that follow say it too
 			return nil
 		}
 	}

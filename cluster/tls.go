@@ -22,6 +22,8 @@ const (
 	protoRaft = "conclave-raft/1"
 	protoNode = "conclave-node/1"
 	protoJoin = "conclave-join/1"
+	// protoRelay carries another member's connection: see relay.go.
+	protoRelay = "conclave-relay/1"
 	// protoStranger is what protoNode becomes for a machine that is no member.
 	protoStranger = "stranger"
 )
@@ -62,7 +64,7 @@ func (i *identity) base() *tls.Config {
 // was checked as that protocol demands. The handshake proves a key. Whether that is a member's, the port asks afterwards.
 func (i *identity) server() *tls.Config {
 	mutual := i.base()
-	mutual.NextProtos = []string{protoRaft, protoNode}
+	mutual.NextProtos = []string{protoRaft, protoNode, protoRelay}
 	mutual.ClientAuth = tls.RequireAnyClientCert
 	mutual.VerifyConnection = func(s tls.ConnectionState) error {
 		_, _, err := i.peer(s)
@@ -125,10 +127,12 @@ func pinned(key Fingerprint) *tls.Config {
 }
 
 // dialTLS connects and finishes the handshake within ctx.
-func dialTLS(ctx context.Context, network Network, addr string, config *tls.Config) (*tls.Conn, error) {
+func dialTLS(
+	ctx context.Context, dial func(context.Context, string) (net.Conn, error), addr string, config *tls.Config,
+) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	raw, err := network.Dial(ctx, addr)
+	raw, err := dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("dialing %s: %w", addr, err)
 	}

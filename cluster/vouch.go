@@ -274,7 +274,7 @@ func (v *vouching) about(m machine, ask func() verdict) verdict {
 
 // inquire asks the members that this node knows, but for the machine in question, whether that is a member now.
 func (ms *membership) inquire(ctx context.Context, known []raft.Server, about machine) (v verdict) {
-	ctx, cancel := context.WithTimeout(ctx, ms.node.cfg.Timers.Heartbeat) // longer, and elections would wait for who is gone
+	ctx, cancel := context.WithTimeout(ctx, ms.node.timers().Heartbeat) // longer, and elections would wait for who is gone
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup

@@ -146,7 +146,7 @@ func (n *Node) announce(ctx context.Context) error {
 	for pause(ctx, announceEvery) {
 		_, heard := n.Leader()
 		var telling sync.WaitGroup
-		asked, cancel := context.WithTimeout(ctx, announceEvery)
+		asked, cancel := context.WithTimeout(ctx, n.confirmTime())
 		for _, s := range n.members.known() {
 			if _, has := told.Load(s.ID); s.ID == n.self || heard && has {
 				continue

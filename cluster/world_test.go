@@ -130,6 +130,7 @@ func (w *world) start(id cluster.NodeID) *process {
 	if p.Node, err = cluster.New(cfg); err != nil {
 		w.t.Fatal(err)
 	}
+	p.reg.node = p.Node
 	var ctx context.Context
 	ctx, p.cancel = context.WithCancel(w.t.Context())
 	go func() {
@@ -150,7 +151,7 @@ func (w *world) stop(id cluster.NodeID) {
 	watchdog := time.AfterFunc(time.Minute, func() { panic(string(id) + " does not stop") })
 	defer watchdog.Stop()
 	<-p.ended
-	if took := time.Since(began); took > 3*time.Second {
+	if took := time.Since(began); took > 4*time.Second {
 		w.t.Errorf("%s took %s to stop", id, took)
 	}
 	if p.err != nil {

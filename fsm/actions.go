@@ -124,6 +124,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"cluster.confirm-clock", "confirm that the nodes' clocks are correct after all of them jumped",
 		Administrators, Rescues | Operators, "", 0, 25, ConfirmClock{}},
 	{"cluster.keep-time", "advance the log's time while the cluster is idle", Leaders, Reported, "", 0, 26, KeepTime{}},
+	{"cluster.lease", "change the length of serving leases to fit the round trips", Leaders, Reported | Level3, "", 0, 27, SetLeaseLength{}},
 
 	{ReadAuthority, "show the cluster CA, which clients use to verify nodes", Everybody, 0, "", 0, 0, nil},
 	{"cluster.authority", "replace the cluster CA", Administrators, NeedsMaster | Replaces, "", 0, 46, ReplaceAuthority{}},

@@ -67,6 +67,8 @@ type Cluster struct {
 	Floor Floor `cbor:"60,keyasint,omitzero"` // of the lifecycle log
 
 	Migration *Migration `cbor:"61,keyasint,omitempty" level:"2"` // nil, unless release f15aee9 initialised the cluster
+
+	Lease LeaseLength `cbor:"62,keyasint,omitzero" level:"3"`
 }
 
 // FormerNode is a node that was removed.

@@ -50,6 +50,9 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 		return x.halt("it raises the feature level to %d, and this release understands %d", c.Level, FeatureLevel)
 	}
 	x.state.cluster.FeatureLevel = c.Level
+	if c.Level == leaseLevel { // until now each leader granted by its own setting
+		x.state.cluster.Lease = LeaseLength{Shortened: x.index}
+	}
 	x.emit(Event{
 		Subject: clusterSubject, SubjectID: x.state.cluster.ID, From: levelName(now), To: levelName(c.Level),
 		Detail: fmt.Sprintf("nodes=%d", x.state.nodes.Len()),

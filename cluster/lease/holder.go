@@ -43,6 +43,7 @@ type Holder struct {
 	sent, sentSure time.Duration // when seq was made, before it was sent
 	term           uint64        // highest term ever reported
 	echo           Echo
+	shortTerm      uint64        // see ShortTerm
 	known          uint64        // index at which this process began to serve, once a leader had it; 0: none had
 	knownAt        time.Duration // when a leader was seen to have it
 }
@@ -118,7 +119,10 @@ func (h *Holder) Install(g Grant, applied func() uint64) error {
 	if g.Term < h.term {
 		return ErrOldTerm // this node promised a newer leader to listen to nobody older
 	}
-	h.echo = Echo{Term: g.Term, GrantSeq: g.GrantSeq}
+	h.echo, h.shortTerm = Echo{Term: g.Term, GrantSeq: g.GrantSeq}, 0
+	if g.OnlyShort {
+		h.shortTerm = g.Term
+	}
 	if since := h.since(); since != h.known && since <= g.Floor {
 		h.known, h.knownAt = since, h.clock.Now()
 	}

@@ -6,7 +6,7 @@ import "time"
 type Kind uint8
 
 const (
-	Serving   Kind = iota // Config.D: what a node needs for anything but what follows
+	Serving   Kind = iota // Config.D or Config.Long: what a node needs for anything but what follows
 	Available             // Config.Available, longer: for keys whose class puts availability first
 	kinds
 )
@@ -67,6 +67,7 @@ type Grant struct {
 	Withheld  bool          // the node was ordered to serve nothing: there is no lease to ask for again soon
 	Outvoted  bool          // a majority has another history than the node: nor is there here
 	Disputed  bool          // nodes have different histories, and no majority has one
+	OnlyShort bool          // the length is Unrecorded, no long lease exists, and this leader will grant none while it stays so
 }
 
 // Zero reports a grant of nothing: the leader lacks fresh evidence from a majority, or withholds it. It is worth an echo all the same.

@@ -29,6 +29,10 @@ type model struct {
 	calm  bool // nothing is delayed
 	mute  bool // no more process begins to serve
 
+	length  Length // in the first state
+	changes bool   // leaders change the length
+	changed int
+
 	acked      uint64
 	done       []uint64 // what was acknowledged, in the order of that
 	acks       int
@@ -51,6 +55,9 @@ type entry struct {
 	term uint64
 	node int
 	boot string // empty: a restriction
+
+	sets   bool // it also sets the length of leases
+	length Length
 }
 
 // incumbent is the process that serves as a node in the state at an index, and since when; none if boot is empty.
@@ -74,6 +81,8 @@ type process struct {
 	off    bool          // has ended
 	paused time.Duration // until then it does nothing; its clock goes on
 	frozen time.Duration // until then its state machine does nothing
+
+	setLong bool // its setting asks for long leases
 
 	commit, applied uint64
 	fenced          map[uint64]bool // restrictions that it keeps to without having applied them
@@ -113,7 +122,7 @@ func (q *queue) Pop() any {
 
 func newModel(t testing.TB, size int, seed uint64) *model {
 	m := &model{
-		t: t, rand: rand.New(rand.NewPCG(seed, 1)), cfg: Config{D: 2 * time.Second, Rho: 0.10}, cut: map[[2]int]bool{},
+		t: t, rand: rand.New(rand.NewPCG(seed, 1)), cfg: Config{D: 2 * time.Second, Long: 7 * time.Second, Rho: 0.10}, cut: map[[2]int]bool{},
 		ack: func(p *process, i uint64) bool { return p.table.Acked(Serving, i, names(size)).Done },
 	}
 	m.report = func(p *process) uint64 { return p.applied }
@@ -136,7 +145,7 @@ func (m *model) begin(id int, disk *storage) *process {
 	m.order++
 	p := &process{
 		m: m, id: id, disk: disk, boot: fmt.Sprint("boot ", m.order), rate: 1 + m.cfg.Rho*(2*m.rand.Float64()-1),
-		fenced: map[uint64]bool{}, pushed: map[uint64]bool{},
+		fenced: map[uint64]bool{}, pushed: map[uint64]bool{}, setLong: m.order%2 == 0,
 	}
 	if m.rand.IntN(2) == 0 { // the extremes matter most
 		p.rate = []float64{1 - m.cfg.Rho, 1 + m.cfg.Rho}[m.rand.IntN(2)]
@@ -309,6 +318,7 @@ func (p *process) lead() {
 			return
 		}
 		p.nameIncumbents()
+		p.changeLength()
 		p.waiting = slices.DeleteFunc(p.waiting, func(i uint64) bool {
 			p.putUpFences(i)
 			if i > p.applied || !p.m.ack(p, i) {
@@ -405,6 +415,7 @@ func (p *process) apply(index uint64) {
 		if p.leading != 0 && p.table == nil && p.applied >= p.noop {
 			p.table = NewTable(p.m.cfg, p, p.leading, p.elected, names(len(p.m.nodes)))
 			p.leader = p
+			p.table.Lengths(p.lengths())
 			p.table.Incumbents(func(node string) (string, uint64) {
 				var id int
 				_, _ = fmt.Sscanf(node, "n%d", &id)

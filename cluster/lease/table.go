@@ -41,6 +41,9 @@ type Table struct {
 	nodes     map[string]*standing
 	withheld  func(node string) bool
 	incumbent func(node string) (boot string, since uint64)
+	lengths   Lengths
+	earlier   time.Duration // length of the serving leases that earlier terms may have granted
+	longUntil time.Duration // until when a lease longer than D may exist; below zero if none ever did
 }
 
 // standing is what is known of one node in this term.
@@ -82,6 +85,7 @@ func NewTable(cfg Config, clock Clock, term uint64, elected time.Duration, voter
 		cfg: cfg, clock: clock, term: term, elected: elected,
 		voters: slices.Clone(voters), nodes: make(map[string]*standing), withheld: func(string) bool { return false },
 		incumbent: func(string) (string, uint64) { return "", 0 },
+		lengths:   Lengths{State: func() Length { return Short }}, earlier: cfg.D, longUntil: -1,
 	}
 }
 
@@ -288,7 +292,7 @@ func (t *Table) follows(s *standing, r Renew, now time.Duration) {
 		settled = r.Settled
 	}
 	for k, last := range t.sinceElection() {
-		if young := t.cfg.W(t.cfg.Longest(Kind(k))) - settled; young > 0 {
+		if young := t.cfg.W(t.inheritedLength(Kind(k))) - settled; young > 0 {
 			s.before[k] = max(s.before[k], min(last, now+t.cfg.W(young)))
 		}
 	}
@@ -297,9 +301,17 @@ func (t *Table) follows(s *standing, r Renew, now time.Duration) {
 // sinceElection is until when anybody may hold a lease of an earlier term.
 func (t *Table) sinceElection() (last Durations) {
 	for k := range kinds {
-		last[k] = t.elected + t.cfg.W(t.cfg.Longest(k))
+		last[k] = t.elected + t.cfg.W(t.inheritedLength(k))
 	}
 	return last
+}
+
+// inheritedLength is how long a lease of an earlier term may last.
+func (t *Table) inheritedLength(k Kind) time.Duration {
+	if k == Available {
+		return t.cfg.Available
+	}
+	return t.earlier
 }
 
 // Distrust makes the table begin again, because this node's clock has stood still or jumped: no evidence counts that came before,
@@ -308,6 +320,9 @@ func (t *Table) Distrust() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.elected = t.clock.Now()
+	if t.longUntil >= 0 {
+		t.inheritLong()
+	}
 	for _, s := range t.nodes {
 		s.evidence, s.before = false, t.sinceElection()
 		for _, b := range s.boots {
@@ -338,7 +353,7 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 	if len(b.sent) > maxEchoes {
 		b.sent = slices.Delete(b.sent, 0, len(b.sent)-maxEchoes)
 	}
-	g := Grant{Boot: r.Boot, Seq: r.Seq, Term: t.term, GrantSeq: t.seq, Floor: floor}
+	g := Grant{Boot: r.Boot, Seq: r.Seq, Term: t.term, GrantSeq: t.seq, Floor: floor, OnlyShort: t.onlyShort(now)}
 	if g.Withheld = t.withheld(r.Node); g.Withheld {
 		return g
 	}
@@ -348,13 +363,17 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 		return g
 	}
 	g.Disputed = !ok && slices.ContainsFunc(t.voters, func(v string) bool { s := t.nodes[v]; return s != nil && s.disagrees })
-	if !ok || b.lags(floor, now, t.cfg.Period()) {
+	length := t.length()
+	if !ok || b.lags(floor, now, length/8) {
 		return g
 	}
 	// The grant lasts from the anchor, not from now: a leader of a higher term may have been elected any time after it.
-	g.Duration = t.promise(b, Serving, now, anchor)
+	g.Duration = t.promise(b, Serving, now, length-(now-anchor))
+	if length > t.cfg.D {
+		t.longUntil = max(t.longUntil, now+t.cfg.W(length))
+	}
 	if r.Available && g.Duration > 0 {
-		g.Available = t.promise(b, Available, now, anchor)
+		g.Available = t.promise(b, Available, now, t.cfg.Available-(now-anchor))
 	}
 	return g
 }
@@ -370,8 +389,7 @@ func (b *boot) lags(floor uint64, now, patience time.Duration) bool {
 }
 
 // promise notes a grant and returns how long it is.
-func (t *Table) promise(b *boot, k Kind, now, anchor time.Duration) time.Duration {
-	d := t.cfg.Longest(k) - (now - anchor)
+func (t *Table) promise(b *boot, k Kind, now, d time.Duration) time.Duration {
 	if d <= 0 {
 		return 0
 	}

@@ -2,6 +2,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -66,7 +67,8 @@ type Config struct {
 	// ClientMemoryMiB bounds the memory for clients' large requests, unread replies and streams, 32 to 65536. At the limit, the identity
 	// that holds most is refused or disconnected. Each stream reserves 4 MiB, and streams get half. Default: 256.
 	ClientMemoryMiB int `yaml:"client_memory_mib"`
-	// Network selects the Raft timers: lan (the default), or wan for nodes that are over 50 ms apart.
+	// Network overrides what the node concludes from its round trips to the others: lan for one site, or wan for several. Without it, the
+	// cluster chooses its timers and the length of its leases by measuring. One node with wan gives the whole cluster the long lease.
 	Network string `yaml:"network"`
 	// Log configures the program's own log on standard error.
 	Log Log `yaml:"log"`
@@ -331,7 +333,7 @@ func checkOwner(dir string, uid uint32) error {
 
 // Parse is strict: an unknown field is an error that names its line.
 func Parse(b []byte) (Config, error) {
-	c := Config{Datacenter: "dc1", Seal: "peers", Network: "lan", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
+	c := Config{Datacenter: "dc1", Seal: "peers", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
 	if err := checkPINShape(b); err != nil {
 		return Config{}, err
 	}
@@ -372,7 +374,7 @@ func (c Config) validate() error {
 		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(), c.KMIP.validate(c),
 		endpoint("api", c.API, true), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
 		endpoint("tang", c.Tang, false), hostCertificates(c.HostCertificates),
-		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", c.Network, "lan", "wan"),
+		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", cmp.Or(c.Network, "lan"), "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),
 		c.HSM.validate(), c.Snap.validate(), c.UsageLog.validate(), c.Backup.validate(), peers(c.Peers), receivers(c.Syslog), c.validateSIEM(),
 	}

@@ -2,10 +2,8 @@ package config
 
 import (
 	"errors"
-	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/members"
@@ -36,7 +34,13 @@ func (c Config) PeerAddresses() map[cluster.NodeID]string {
 	return moved
 }
 
-// WANLease fits the WAN timers: it must outlast an election.
-func WANLease() lease.Config {
-	return lease.Config{D: 10 * time.Second, Available: lease.Default().Available, Rho: lease.Default().Rho}
+// Timers returns the timers that the setting network asks for; the zero value lets the node fit them to the round trips.
+func (c Config) Timers() cluster.Timers {
+	switch c.Network {
+	case "lan":
+		return cluster.LAN()
+	case "wan":
+		return cluster.WAN()
+	}
+	return cluster.Timers{}
 }

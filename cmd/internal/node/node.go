@@ -218,9 +218,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 		cfg.Introduced = append(cfg.Introduced, cluster.Member{ID: cluster.NodeID(m.ID), Addr: m.Addr, Key: m.Key})
 	}
 	cfg.IntroducedAt = n.membership.Index
-	if n.cfg.Network == "wan" {
-		cfg.Timers, cfg.Lease = cluster.WAN(), config.WANLease()
-	}
+	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
 	return cfg, nil
 }
 

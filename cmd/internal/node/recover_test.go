@@ -13,7 +13,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
@@ -34,7 +33,7 @@ func (w *world) survivor(id fsm.NodeID) *recovery.Survivor {
 	t, err := soft.Open(filepath.Join(dir, token.SoftFile), pin, cheap)
 	w.must(err)
 	s := &recovery.Survivor{
-		Dir: dir, Self: id, Token: t, Storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, datadir.NotesDir)}, Network: w.net.Host(string(id)), Lease: lease.Default(),
+		Dir: dir, Self: id, Token: t, Storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, datadir.NotesDir)}, Network: w.net.Host(string(id)),
 	}
 	w.must(s.Open())
 	return s

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
@@ -24,10 +23,7 @@ func WithSurvivor(cfg config.Config, do func(*Survivor) error) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &Survivor{Dir: cfg.DataDir, Self: m.Node, Storage: datadir.RaftStorage(cfg.DataDir), Moved: cfg.PeerAddresses(), Lease: lease.Default()}
-	if cfg.Network == "wan" {
-		s.Lease = config.WANLease()
-	}
+	s := &Survivor{Dir: cfg.DataDir, Self: m.Node, Storage: datadir.RaftStorage(cfg.DataDir), Moved: cfg.PeerAddresses()}
 	// Before the token is opened: a device's PIN is not tried for nothing.
 	if _, err := store.CheckBolt(datadir.RaftPath(s.Dir)); errors.Is(err, store.ErrLocked) {
 		return fmt.Errorf("this node's server is running: stop it first (%w)", err)

@@ -34,7 +34,6 @@ type Survivor struct {
 	Storage cluster.Config            // raft's
 	Network cluster.Network           // nil: TCP
 	Moved   map[cluster.NodeID]string // where members are found that have moved
-	Lease   lease.Config
 
 	rest    datadir.Keys // set by Open and begun
 	journal *journal.Journal
@@ -201,12 +200,14 @@ func (s *Survivor) Judge(words []Reply) error {
 	return nil
 }
 
-// longest is how long another node can go on using keys after it has lost the others.
+// longest is how long another node can go on using keys after it has lost the others. Neither this node's settings nor its state bound the
+// length of serving leases: the others may have changed it in entries that this node lacks.
 func (s *Survivor) longest() time.Duration {
+	leases := lease.Default()
 	if s.State().Barriers().HasAvailable() {
-		return s.Lease.W(s.Lease.Available)
+		return leases.W(leases.Available)
 	}
-	return s.Lease.W(s.Lease.D)
+	return leases.W(leases.Of(lease.Long))
 }
 
 // Request is what custodians sign. It is kept, so that their answers are for the same.

@@ -79,7 +79,7 @@ peers:
 join:
   token_file: join.token
 
-# The timers of the consensus: lan, or wan when nodes are more than about 50 ms apart. Default: lan.
+# Overrides the timers of the consensus: lan or wan. By default they follow the measured round trips.
 network: lan
 
 # How many cores' worth of work all clients together get. Default (0): three quarters of the machine's.

@@ -1,0 +1,132 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// failover replaces a lost leader across sites sooner than raft would. Raft's followers notice the loss after one to three heartbeat
+// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that nobody reaches the leader,
+// and which voter has the longest log. That voter starts the election, as if the leader had handed over to it.
+//
+// Raft is safe whenever an election starts, and its own timers remain the fallback.
+type failover struct {
+	node     *Node
+	start    chan<- raft.RPC // raft's requests
+	leader   NodeID          // the last one that this node followed
+	prepared bool            // for the present silence
+	tried    uint64          // the last term that this node tried to end
+}
+
+func (f *failover) loop(ctx context.Context) error {
+	var preparing sync.WaitGroup
+	defer preparing.Wait()
+	for n := f.node; pause(ctx, n.probeEvery()/2); {
+		switch quiet, silence := f.quiet(), n.silence(); {
+		case quiet < silence/2:
+			f.prepared = false
+		case !f.prepared:
+			f.prepared = true
+			f.prepare(ctx, &preparing)
+		case quiet > silence && f.tried < n.Term() && f.chosen(silence):
+			f.tried = n.Term()
+			n.log.Warn("no member reaches the leader, and this node stands for election", "leader", string(f.leader), "silent_for", quiet)
+			select {
+			case f.start <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
+			case <-ctx.Done():
+			}
+		}
+	}
+	return nil
+}
+
+// quiet is for how long nothing has come from the leader's machine; 0 if there is no leader to replace.
+func (f *failover) quiet() time.Duration {
+	n := f.node
+	if leader, known := n.Leader(); known {
+		f.leader = leader
+	}
+	r, err := n.running()
+	link := n.links.peer(f.leader)
+	if err != nil || link == nil || !n.AcrossSites() {
+		return 0
+	}
+	return min(link.quiet(), time.Since(*link.asked.Load()), time.Since(r.LastContact()))
+}
+
+// prepare opens the connections that an election and the first write after it need. Each would otherwise cost two or three round trips.
+func (f *failover) prepare(ctx context.Context, preparing *sync.WaitGroup) {
+	n := f.node
+	own, err := standingOf(n)
+	if err != nil {
+		return
+	}
+	for _, s := range n.servers() {
+		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader {
+			continue
+		}
+		for _, p := range []*pool{n.control, n.bulk} {
+			preparing.Go(func() { _, _ = ask[uint64](ctx, n, p, nodeOf(s.ID), methodEcho, nothing{}) }) // only the connection matters
+		}
+		if !own.Votes {
+			continue
+		}
+		for range 2 { // one for entries and one for heartbeats
+			// Raft ignores a message of term 0, and keeps the connection.
+			preparing.Go(func() {
+				_ = n.wire.Load().AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: n.header()}, new(raft.AppendEntriesResponse))
+			})
+		}
+	}
+}
+
+// chosen reports whether this node is the one to replace the leader: no member that it hears reaches that leader or knows a later term, the
+// voters among them are a majority, and none of those would be a better leader.
+func (f *failover) chosen(silence time.Duration) bool {
+	n := f.node
+	standing, err := standingOf(n)
+	if err != nil || !standing.Votes || n.abstains() {
+		return false
+	}
+	own, voters, votes := linkReport{Term: n.Term(), Standing: standing, Rank: n.handover.rank()}, len(n.Voters()), 1
+	n.links.mu.Lock()
+	defer n.links.mu.Unlock()
+	for id, p := range n.links.peers {
+		if !p.fresh(silence) {
+			continue
+		}
+		_, reaches := p.report.Hears[f.leader]
+		// A node of release 0.3 does not say whom it reaches.
+		if reaches || p.report.Distance == unreported || p.report.Term > own.Term {
+			return false
+		}
+		if !p.report.Standing.Votes {
+			continue
+		}
+		if votes++; cmp.Or(p.report.compare(own), cmp.Compare(n.cfg.ID, id)) > 0 {
+			return false
+		}
+	}
+	return votes > voters/2
+}
+
+// compare orders candidates by their logs, as voters do, and then by rank.
+func (r linkReport) compare(other linkReport) int {
+	a, b := r.Standing.Last, other.Standing.Last
+	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index), cmp.Compare(r.Rank, other.Rank))
+}
+
+// header names this node in a message of raft.
+func (n *Node) header() raft.RPCHeader {
+	wire := n.wire.Load()
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: wire.EncodePeer(n.self, wire.LocalAddr())}
+}
+
+// abstains reports whether this node must not ask for votes now.
+func (n *Node) abstains() bool {
+	return n.behind.Load() || n.Leases.unheard.abstains() || n.disk.stuck() != nil
+}

@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+var errNoHeartbeat = errors.New("the follower has not answered within the heartbeat timeout")
+
+// heartbeats gives a leader across sites more time than raft's LeaderLeaseTimeout, which is fixed when raft starts and is about one round
+// trip there. It sends raft's heartbeats in the background, and reports success while the follower has answered within Timers.Heartbeat.
+//
+// Raft uses these answers only to decide when to step down, and for VerifyLeader. Neither commits, nor leases, nor ReadIndex rest on them.
+type heartbeats struct {
+	*raftTransport
+	timers  func() Timers
+	sending sync.WaitGroup
+
+	mu       sync.Mutex
+	term     uint64
+	contacts map[raft.ServerID]*contact // in that term
+}
+
+type contact struct {
+	answered time.Time // or when the term's first message was sent
+	busy     bool      // a heartbeat is under way
+}
+
+// AppendEntries implements raft.Transport.
+func (h *heartbeats) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
+	timers, c := h.timers(), h.contact(id, q.Term)
+	if !heartbeat(q) || !timers.acrossSites() {
+		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !c.busy {
+		c.busy = true
+		request := *q
+		h.sending.Go(func() { h.heartbeat(id, addr, &request, c) })
+	}
+	if time.Since(c.answered) > timers.Heartbeat {
+		return errNoHeartbeat
+	}
+	*r = raft.AppendEntriesResponse{Term: q.Term, Success: true}
+	return nil
+}
+
+func (h *heartbeats) heartbeat(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, c *contact) {
+	_ = h.answered(c, h.raftTransport.AppendEntries(id, addr, q, new(raft.AppendEntriesResponse))) // a failure is a missing answer
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c.busy = false
+}
+
+func (h *heartbeats) contact(id raft.ServerID, term uint64) *contact {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if term > h.term {
+		h.term, h.contacts = term, make(map[raft.ServerID]*contact)
+	}
+	if h.contacts[id] == nil {
+		h.contacts[id] = &contact{answered: time.Now()}
+	}
+	return h.contacts[id]
+}
+
+// answered notes the outcome of a message, and returns it.
+func (h *heartbeats) answered(c *contact, err error) error {
+	if err == nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		c.answered = time.Now()
+	}
+	return err
+}

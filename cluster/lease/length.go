@@ -1,0 +1,72 @@
+package lease
+
+import "time"
+
+// Length is what the replicated state says about the length of serving leases. A leader grants by the state that it has applied, and its
+// successor has applied that state too. The two therefore agree, whatever their local settings are.
+type Length uint8
+
+const (
+	// Short leases last Config.D, and no longer one exists.
+	Short Length = iota
+	// Long leases last Config.Long.
+	Long
+	// Shortening grants short leases, while long ones may still exist.
+	Shortening
+	// Unrecorded means that the state cannot hold a length, as below feature level 3. Each leader then decides by its settings.
+	Unrecorded
+)
+
+// Lengths is what a Table needs to choose the length of its grants. The functions are called under the table's lock.
+type Lengths struct {
+	// State reads the leader's applied state.
+	State func() Length
+	// Agreed reports whether every node that could lead next would wait for long leases. It is asked only while the state is
+	// Unrecorded. If it is nil, this leader grants no long lease in that state.
+	Agreed func() bool
+	// ShortTerm is Holder.ShortTerm of the leader's own process.
+	ShortTerm uint64
+}
+
+// Lengths completes a new table, before its first use. A table without it knows only short leases.
+func (t *Table) Lengths(l Lengths) {
+	t.lengths = l
+	// Without a record, only the leader of the term directly before can rule out long leases: any term between may have had a leader.
+	if state := l.State(); state != Short && (state != Unrecorded || l.ShortTerm+1 != t.term) {
+		t.inheritLong()
+	}
+}
+
+// inheritLong assumes that anybody may hold a long lease that this table does not know.
+func (t *Table) inheritLong() {
+	t.earlier = t.cfg.Of(Long)
+	t.longUntil = max(t.longUntil, t.sinceElection()[Serving])
+}
+
+// length is that of the serving leases that are granted now.
+func (t *Table) length() time.Duration {
+	state := t.lengths.State()
+	if state == Unrecorded && t.lengths.Agreed != nil && t.lengths.Agreed() {
+		state = Long
+	}
+	return t.cfg.Of(state)
+}
+
+// onlyShort is Grant.OnlyShort.
+func (t *Table) onlyShort(now time.Duration) bool {
+	return t.lengths.State() == Unrecorded && t.lengths.Agreed == nil && now > t.longUntil
+}
+
+// LongExpired reports whether the state is Shortening, and every long lease of this term and of earlier ones has expired.
+func (t *Table) LongExpired() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.lengths.State() == Shortening && t.clock.Now() > t.longUntil
+}
+
+// ShortTerm is the term of the last grant that this process received, if that grant was OnlyShort. Otherwise it is 0.
+func (h *Holder) ShortTerm() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.shortTerm
+}

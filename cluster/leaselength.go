@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/lease"
+)
+
+// LeaseChange is what a leader wants the state to record about the length of serving leases.
+type LeaseChange struct {
+	To lease.Length // Long, Shortening or Short
+	// Shortened goes with Short: the index of Config.LeaseLength after which the leader waited for the long leases.
+	Shortened uint64
+	Reason    string
+}
+
+// Length returns the length of serving leases, and how long a restriction waits at most for a node that is lost with one. Below feature
+// level 3 both are this node's estimate.
+func (l *Leases) Length() (length, wait time.Duration) {
+	granted, _ := l.cfg.LeaseLength()
+	if granted == lease.Unrecorded && l.node.distance() == setFar {
+		granted = lease.Long
+	}
+	outstanding := granted
+	if granted == lease.Shortening {
+		outstanding = lease.Long
+	}
+	return l.cfg.Lease.Of(granted), l.cfg.Lease.W(l.cfg.Lease.Of(outstanding))
+}
+
+// lengths is how a new table of this node chooses the length of its grants.
+func (l *Leases) lengths() lease.Lengths {
+	all := lease.Lengths{ShortTerm: l.holder.ShortTerm(), State: func() lease.Length {
+		length, _ := l.cfg.LeaseLength()
+		return length
+	}}
+	if l.node.distance() == setFar {
+		all.Agreed = l.allSetFar
+	}
+	return all
+}
+
+// allSetFar reports whether every other member is set to WAN(). Any of them may run release 0.3 when it leads next, and then waits only for
+// the lease of its own setting.
+func (l *Leases) allSetFar() bool {
+	members := l.cfg.Members()
+	l.node.links.mu.Lock()
+	defer l.node.links.mu.Unlock()
+	for _, m := range members {
+		if m.ID == l.cfg.ID {
+			continue
+		}
+		p := l.node.links.peers[m.ID]
+		if p == nil || p.report.Distance != setFar && (p.report.Distance != unreported || !p.patient) {
+			return false
+		}
+	}
+	return true
+}
+
+// notePatience learns the setting of a node of release 0.3, which reports none, from the deadline of its renewal. That is 0.56 s with the
+// short lease and 1.9 s with the long one, and delays can only shorten it.
+func (l *Leases) notePatience(ctx context.Context, from NodeID) {
+	deadline, limited := ctx.Deadline()
+	l.node.links.mu.Lock()
+	defer l.node.links.mu.Unlock()
+	if p := l.node.links.peers[from]; p != nil {
+		p.patient = limited && time.Until(deadline) > 2*l.cfg.Lease.Period()
+	}
+}
+
+// lengthLoop has the state's lease length follow the round trips, while this node leads.
+func (l *Leases) lengthLoop(ctx context.Context) error {
+	for pause(ctx, probePeriod) {
+		change, wanted := l.wantedLength()
+		if !wanted {
+			continue
+		}
+		within, cancel := context.WithTimeout(ctx, changeTimeout)
+		err := l.cfg.ChangeLease(within, change)
+		cancel()
+		if err != nil {
+			l.log.Debug("the length of serving leases was not changed", "err", err)
+		} else if change.To != lease.Short {
+			l.log.Info("the length of serving leases has changed", "length", l.cfg.Lease.Of(change.To), "reason", change.Reason)
+		}
+	}
+	return nil
+}
+
+// wantedLength gives the same answer on every leader, so that unequal settings do not make the length follow the leadership.
+func (l *Leases) wantedLength() (LeaseChange, bool) {
+	table := l.table()
+	length, shortened := l.cfg.LeaseLength() // before the table is asked: its answer must be about this index
+	if table == nil || length == lease.Unrecorded || l.cfg.ChangeLease == nil || len(l.cfg.Members()) == 0 {
+		return LeaseChange{}, false
+	}
+	switch extent, by := l.node.extent(); {
+	case length != lease.Long && extent == setFar:
+		return LeaseChange{To: lease.Long, Reason: fmt.Sprintf("node %s has the setting network: wan", by)}, true
+	case length != lease.Long && extent == far:
+		return LeaseChange{To: lease.Long, Reason: fmt.Sprintf("node %s measures round trips over %s", by, Distant)}, true
+	case length == lease.Long && extent == near && l.node.links.complete(len(l.cfg.Members())):
+		return LeaseChange{To: lease.Shortening, Reason: "all nodes measure short round trips, or have the setting network: lan"}, true
+	}
+	return LeaseChange{To: lease.Short, Shortened: shortened}, length == lease.Shortening && table.LongExpired()
+}
+
+// complete reports whether there is a link for each other member. A node that has just started has none yet.
+func (l *links) complete(members int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.peers) == members-1
+}

@@ -1,0 +1,229 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// Distant is the round trip above which two nodes are in different sites.
+	Distant = 10 * time.Millisecond
+	// remote is a round trip that no busy machine explains, so that a short measurement of it is enough.
+	remote = 50 * time.Millisecond
+	// probePeriod is the time between two probes of a member. Across sites it is half as long, because a cut must be noticed in time.
+	probePeriod = 500 * time.Millisecond
+	// silentProbes is after how many periods without an answer a link is silent. Across sites, that is 1.5 s.
+	silentProbes = 6
+	// A round trip is the lowest of some samples, because load and retransmissions only ever add to it.
+	firstSamples, recentSamples, keptSamples = 3, 30, 240
+)
+
+// Link is what this node knows of the path to another member.
+type Link struct {
+	To        NodeID
+	RoundTrip time.Duration // of the direct path; 0 until it is measured. A silent link keeps its last value
+	Steady    bool          // RoundTrip rests on enough samples to act on it
+	Silent    bool          // the direct path does not answer now
+	Via       NodeID        // the member that relays this node's connections; empty if they are direct
+}
+
+// linkReport answers a probe. A node of release 0.3 answers without one, which leaves the zero value.
+type linkReport struct {
+	Distance distance
+	// Hears lists the members that the node reaches directly and could relay to, with their round trips.
+	Hears    map[NodeID]time.Duration
+	Term     uint64
+	Standing Standing
+	Rank     rank
+}
+
+// links probes every other member on a direct connection. It needs no leader, and nothing that it learns has authority over a lease.
+type links struct {
+	node   *Node
+	probes *pool
+
+	mu    sync.Mutex
+	peers map[NodeID]*peerLink
+}
+
+// peerLink is guarded by links.mu, except for its atomic fields.
+type peerLink struct {
+	server   raft.Server
+	answered atomic.Pointer[time.Time] // when bytes last came in on a direct connection that this node dialed
+	asked    atomic.Pointer[time.Time] // when the peer's last probe came in
+
+	addr      string          // where the peer last proved its key
+	samples   []time.Duration // the latest is last
+	roundTrip time.Duration
+	unbroken  time.Time // since when the link has not been silent
+	report    linkReport
+	reported  time.Time
+	patient   bool // see notePatience
+	route     *route
+}
+
+func newLinks(n *Node) *links {
+	l := &links{node: n, peers: make(map[NodeID]*peerLink)}
+	l.probes = newPool(func(ctx context.Context, to raft.Server) (net.Conn, error) { return n.dialDirect(ctx, protoNode, to) }, n.connectTime)
+	return l
+}
+
+// Links returns this node's view of the path to each other member, sorted by name.
+func (n *Node) Links() []Link {
+	l, silence := n.links, n.silence()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := make([]Link, 0, len(l.peers))
+	for _, id := range slices.Sorted(maps.Keys(l.peers)) {
+		p := l.peers[id]
+		all = append(all, Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence, Via: p.route.via})
+	}
+	return all
+}
+
+// probeEvery is the time between two probes of a member.
+func (n *Node) probeEvery() time.Duration {
+	if n.AcrossSites() {
+		return probePeriod / 2
+	}
+	return probePeriod
+}
+
+// silence is how long a member may leave probes unanswered before its link counts as cut.
+func (n *Node) silence() time.Duration { return silentProbes * n.probeEvery() }
+
+// loop probes the members, and acts on what the probes have shown. A probe does not wait for the one before: a sudden delay then
+// interrupts the answers only once, and TCP notices a lost packet by the next one.
+func (l *links) loop(ctx context.Context) error {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	for n := l.node; ; {
+		for _, p := range l.follow(n.members.known()) {
+			probing.Go(func() { l.probe(ctx, p) })
+		}
+		l.chooseRoutes(n.silence())
+		if err := n.fitTimers(); err != nil {
+			return err
+		}
+		if !pause(ctx, n.probeEvery()) {
+			return nil
+		}
+	}
+}
+
+// follow keeps one peerLink for each other member, and returns them.
+func (l *links) follow(members []raft.Server) []*peerLink {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, p := range l.peers {
+		if find(members, id).ID != p.server.ID {
+			delete(l.peers, id)
+			l.probes.drop(id)
+		}
+	}
+	for _, s := range members {
+		if id := nodeOf(s.ID); s.ID != l.node.self && l.peers[id] == nil {
+			now, p := time.Now(), &peerLink{server: s, route: newRoute("")}
+			p.unbroken = now
+			p.answered.Store(&now)
+			p.asked.Store(&now)
+			l.peers[id] = p
+		}
+	}
+	return slices.Collect(maps.Values(l.peers))
+}
+
+// peer returns the link to a member, or nil.
+func (l *links) peer(id NodeID) *peerLink {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.peers[id]
+}
+
+// lost reports whether a member is silent, with no relay to it.
+func (l *links) lost(id NodeID) bool {
+	silence := l.node.silence()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.peers[id]
+	if p == nil || p.quiet() <= silence {
+		return false
+	}
+	_, relayed := l.detour(p.route.via, id, silence)
+	return !relayed
+}
+
+func (l *links) probe(ctx context.Context, p *peerLink) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	to, err := l.node.members.locate(nodeOf(p.server.ID))
+	if err != nil {
+		return
+	}
+	conn, err := l.probes.get(ctx, to)
+	if err != nil {
+		return
+	}
+	var reply answer[linkReport]
+	sent := time.Now()
+	if err := conn.Invoke(ctx, methodProbe, nothing{}, &reply); err != nil && status.Code(err) != codes.Unimplemented {
+		return
+	}
+	took := time.Since(sent)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p.sample(took)
+	p.report, p.reported = reply.Value, time.Now()
+}
+
+func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport], error) {
+	n := s.node
+	if p := n.links.peer(caller(ctx)); p != nil {
+		p.asked.Store(new(time.Now()))
+	}
+	standing, err := standingOf(n)
+	report := linkReport{Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank()}
+	return answered(ctx, report, err)
+}
+
+// hears is linkReport.Hears. A member that has only just returned is left out, so that nobody relays to it while direct connections are
+// still being made.
+func (l *links) hears(silence time.Duration) map[NodeID]time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := make(map[NodeID]time.Duration)
+	for id, p := range l.peers {
+		if p.fresh(silence) && time.Since(p.unbroken) > 2*silence {
+			all[id] = p.roundTrip
+		}
+	}
+	return all
+}
+
+// sample takes in the time of one probe.
+func (p *peerLink) sample(took time.Duration) {
+	p.samples = append(p.samples[max(0, len(p.samples)+1-keptSamples):], max(took, time.Microsecond))
+	if len(p.samples) < firstSamples {
+		return
+	}
+	if p.roundTrip = slices.Min(p.samples[max(0, len(p.samples)-recentSamples):]); p.roundTrip < remote {
+		p.roundTrip = slices.Min(p.samples)
+	}
+}
+
+func (p *peerLink) steady() bool { return len(p.samples) >= recentSamples }
+
+// quiet is for how long the direct path has not answered.
+func (p *peerLink) quiet() time.Duration { return time.Since(*p.answered.Load()) }
+
+// fresh reports whether the peer's report describes the present.
+func (p *peerLink) fresh(silence time.Duration) bool { return time.Since(p.reported) < silence/2 }

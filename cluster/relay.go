@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+)
+
+// When the link between two members is cut, a third member relays their connections. It copies bytes below TLS, so it can neither read nor
+// change them, and the two ends prove their keys to each other as on a direct connection. A relay can delay or drop messages, as any
+// network can, so no rule of Raft or of the leases depends on it.
+
+// maxRelayed bounds the connections that one member has relayed: some for each of the members that it cannot reach.
+const maxRelayed = 8 * maxConnsPerPeer
+
+var errNoRelay = errors.New("cluster: this node relays only to members that it reaches")
+
+// serveRelay relays for other members until the port closes, which also closes their connections.
+func (n *Node) serveRelay(ctx context.Context) error {
+	var relaying sync.WaitGroup
+	defer relaying.Wait()
+	for {
+		conn, err := n.port.queues[protoRelay].Accept()
+		if err != nil {
+			return nil //nolint:nilerr // the queue fails only when it is closed
+		}
+		relaying.Go(func() {
+			defer func() { _ = conn.Close() }() // the caller sees that it is closed
+			if err := n.relay(ctx, conn); err != nil {
+				n.log.Debug("a connection was not relayed", "err", err)
+			}
+		})
+	}
+}
+
+func (n *Node) relay(ctx context.Context, from net.Conn) error {
+	to, err := n.dialOnward(ctx, from)
+	if err != nil {
+		return err
+	}
+	var copying sync.WaitGroup
+	for _, way := range [][2]net.Conn{{from, to}, {to, from}} {
+		copying.Go(func() {
+			_, _ = io.Copy(way[1], way[0]) // the two ends see what failed
+			_, _ = to.Close(), from.Close()
+		})
+	}
+	copying.Wait()
+	return nil
+}
+
+// dialOnward reads a relay request, and connects to the member that it names. It dials only an address at which that member has proved its
+// key to this node. Members may claim any address, and the relay must not carry their bytes to other services.
+func (n *Node) dialOnward(ctx context.Context, from net.Conn) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = from.Close() })() // ends the read below
+	name, err := readName(from)
+	if err != nil {
+		return nil, err
+	}
+	addr := n.links.provedAddr(name)
+	if addr == "" {
+		return nil, fmt.Errorf("%w: %.64q", errNoRelay, name)
+	}
+	to, err := n.cfg.Network.Dial(ctx, addr)
+	if err != nil {
+		return nil, fmt.Errorf("relaying to %s: %w", name, err)
+	}
+	return to, nil
+}
+
+// readName reads byte by byte, because what follows the name belongs to the relayed connection.
+func readName(from io.Reader) (NodeID, error) {
+	var name []byte
+	for next := make([]byte, 1); len(name) <= maxNodeBytes; name = append(name, next[0]) {
+		if _, err := io.ReadFull(from, next); err != nil {
+			return "", fmt.Errorf("reading a relay request: %w", err)
+		}
+		if next[0] == '\n' {
+			return NodeID(name), nil
+		}
+	}
+	return "", fmt.Errorf("%w: the name is too long", errNoRelay)
+}
+
+// provedAddr is the address at which a member answers this node directly; empty if it does not.
+func (l *links) provedAddr(id NodeID) string {
+	silence := l.node.silence()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.peers[id]; p != nil && p.quiet() <= silence {
+		return p.addr
+	}
+	return ""
+}

@@ -1,0 +1,231 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// directAgain is how long a direct link must work before connections return to it. Each change of route closes the connections.
+const directAgain = 10 * time.Second
+
+// route is one way to a member. Leaving it closes its connections and ends its dials, which would otherwise wait for their timeouts.
+type route struct {
+	via   NodeID // empty: direct
+	left  chan struct{}
+	mu    sync.Mutex
+	conns map[*routeConn]struct{} // nil once left
+}
+
+func newRoute(via NodeID) *route {
+	return &route{via: via, left: make(chan struct{}), conns: make(map[*routeConn]struct{})}
+}
+
+// keep adds a connection to the route, or reports that the route was left.
+func (p *route) keep(c *routeConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conns != nil {
+		p.conns[c] = struct{}{}
+	}
+	return p.conns != nil
+}
+
+func (p *route) leave() {
+	p.mu.Lock()
+	all := p.conns
+	p.conns = nil
+	p.mu.Unlock()
+	close(p.left)
+	for c := range all {
+		_ = c.Close() // its user sees the error
+	}
+}
+
+// routeConn is a connection below TLS that this node has dialed.
+type routeConn struct {
+	net.Conn
+	route  *route    // nil: it belongs to none
+	direct *peerLink // told of what arrives; nil if the connection is relayed
+}
+
+func (c *routeConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 && c.direct != nil {
+		c.direct.answered.Store(new(time.Now()))
+	}
+	return n, err //nolint:wrapcheck // io.EOF must stay itself
+}
+
+func (c *routeConn) Close() error {
+	if c.route != nil {
+		c.route.mu.Lock()
+		delete(c.route.conns, c)
+		c.route.mu.Unlock()
+	}
+	if relayed, ok := c.Conn.(interface{ NetConn() net.Conn }); ok {
+		return relayed.NetConn().Close() //nolint:wrapcheck // TLS would wait to send its last message
+	}
+	return c.Conn.Close() //nolint:wrapcheck // as net.Conn
+}
+
+// chooseRoutes moves each member's connections to a relay while its link is cut, and back afterwards.
+func (l *links) chooseRoutes(silence time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, p := range l.peers {
+		via, silent := p.route.via, p.quiet() > silence
+		if silent {
+			p.unbroken = time.Now()
+		}
+		_, relays := l.detour(via, id, silence)
+		switch {
+		case silent && !relays:
+			via = l.bestRelay(id, via, silence)
+		case !silent && (!relays || time.Since(p.unbroken) > directAgain):
+			via = ""
+		}
+		if via == p.route.via {
+			continue
+		}
+		if via == "" {
+			l.node.log.Info("the link to a member works again", "peer", string(id))
+		} else {
+			l.node.log.Warn("the link to a member is cut, and another member relays", "peer", string(id), "via", string(via))
+		}
+		p.route.leave()
+		p.route = newRoute(via)
+	}
+}
+
+// detour returns the round trip to a member through a relay, and whether that relay reaches it now. The lock is held.
+func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
+	relay := l.peers[via]
+	if relay == nil || via == to || !relay.fresh(silence) {
+		return 0, false
+	}
+	onward, hears := relay.report.Hears[to]
+	return relay.roundTrip + onward, hears
+}
+
+// bestRelay returns the relay with the shortest detour to a member, or otherwise if there is none. The lock is held.
+func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
+	best, shortest := otherwise, time.Duration(never)
+	for via := range l.peers {
+		if took, relays := l.detour(via, to, silence); relays && (took < shortest || took == shortest && via < best) {
+			best, shortest = via, took
+		}
+	}
+	return best
+}
+
+// dial connects to a member on its present route.
+func (n *Node) dial(ctx context.Context, proto string, to raft.Server) (net.Conn, error) {
+	on := n.links.routeTo(to)
+	if on == nil {
+		return n.dialDirect(ctx, proto, to)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer cancel()
+	watch.Go(func() {
+		select {
+		case <-on.left:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	if on.via == "" {
+		return n.dialOn(ctx, on, proto, to)
+	}
+	relay := func(ctx context.Context, _ string) (net.Conn, error) { return n.dialRelay(ctx, on, to) }
+	conn, err := dialTLS(ctx, relay, string(to.Address), n.identity.client(proto, to.ID))
+	if err != nil {
+		return nil, fmt.Errorf("through %s: %w", on.via, err)
+	}
+	return conn, nil
+}
+
+// routeTo returns the present route to a member; nil if this node does not probe that machine.
+func (l *links) routeTo(to raft.Server) *route {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.peers[nodeOf(to.ID)]; p != nil && p.server.ID == to.ID {
+		return p.route
+	}
+	return nil
+}
+
+// dialDirect connects to a member without a relay, whatever its present route is.
+func (n *Node) dialDirect(ctx context.Context, proto string, to raft.Server) (net.Conn, error) {
+	return n.dialOn(ctx, nil, proto, to)
+}
+
+// dialOn connects to a member directly. The connection belongs to a route, unless that is nil.
+func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Server) (net.Conn, error) {
+	conn, addr, err := dialAny(ctx, n.addresses(to), func(ctx context.Context, addr string) (net.Conn, error) {
+		var raw *routeConn
+		conn, err := dialTLS(ctx, func(ctx context.Context, addr string) (net.Conn, error) {
+			below, err := n.cfg.Network.Dial(ctx, addr)
+			if err != nil {
+				return nil, err //nolint:wrapcheck // dialTLS names the address
+			}
+			raw = &routeConn{Conn: below, route: on}
+			return raw.join()
+		}, addr, n.identity.client(proto, to.ID))
+		if err != nil {
+			return nil, err
+		}
+		raw.direct = n.links.found(to, addr) // only now: whoever else answers at that address says nothing about the member
+		return conn, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.members.places.note(machineIn(to.ID), addr)
+	n.port.known.note(hostOf(conn.RemoteAddr())) // it is going to dial from there, too
+	return conn, nil
+}
+
+// join adds a new connection to its route.
+func (c *routeConn) join() (net.Conn, error) {
+	if c.route != nil && !c.route.keep(c) {
+		return nil, errors.Join(net.ErrClosed, c.Close())
+	}
+	return c, nil
+}
+
+// found notes where a member has proved its key, and returns its link; nil if this node does not probe that machine.
+func (l *links) found(to raft.Server, addr string) *peerLink {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.peers[nodeOf(to.ID)]
+	if p == nil || p.server.ID != to.ID {
+		return nil
+	}
+	p.addr = addr
+	return p
+}
+
+// dialRelay asks a route's relay for a connection to a member. The request is the member's name and a newline. The relay does not answer
+// it, which saves a round trip: it starts copying, or closes the connection.
+func (n *Node) dialRelay(ctx context.Context, on *route, to raft.Server) (net.Conn, error) {
+	relay, err := n.members.locate(on.via)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := n.dialDirect(ctx, protoRelay, relay)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := fmt.Fprintf(conn, "%s\n", nodeOf(to.ID)); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return (&routeConn{Conn: conn, route: on}).join()
+}

@@ -1,0 +1,160 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/lease"
+)
+
+// Timers of raft. A node uses LAN() or WAN(), whichever fits the round trips, unless Config.Timers overrides that.
+type Timers struct {
+	Heartbeat   time.Duration // a follower that hears nothing for so long asks for votes
+	Election    time.Duration // a candidate without a result for so long asks again; ≥ Heartbeat
+	LeaderLease time.Duration // a leader without contact to a majority for so long steps down; ≤ Heartbeat
+	Commit      time.Duration // followers hear of a commit that nothing follows after so long, or when they wait for it (tell.go)
+}
+
+// LAN is for nodes in one site.
+func LAN() Timers {
+	return Timers{
+		Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond,
+		LeaderLease: 250 * time.Millisecond, Commit: 50 * time.Millisecond,
+	}
+}
+
+// WAN is for sites with round trips of up to 400 ms. Raft sends a heartbeat after at most a fifth of Heartbeat, which must stay below
+// the shortest LeaderLease that these timers can meet (see raftTimers).
+func WAN() Timers {
+	return Timers{
+		Heartbeat: 2 * time.Second, Election: 2 * time.Second,
+		LeaderLease: 1250 * time.Millisecond, Commit: 100 * time.Millisecond,
+	}
+}
+
+func (t Timers) acrossSites() bool { return t.Heartbeat > LAN().Heartbeat }
+
+// distance is what a node's own setting or measurements say about the cluster's extent. A larger value wins over a smaller one.
+type distance uint8
+
+const (
+	unreported distance = iota // by a node of release 0.3, or by one that has not answered
+	near                       // all of its links are steadily short, or it is set to LAN()
+	undecided                  // too few samples, or a round trip just below Distant, which must not make the lease flap
+	seemsFar                   // a link is long by its first samples: enough for timers, which are cheap to change
+	far                        // a link is steadily long
+	setFar                     // it is set to WAN()
+)
+
+// distance is this node's own.
+func (n *Node) distance() distance {
+	switch set := n.cfg.Timers; {
+	case set.acrossSites():
+		return setFar
+	case set != Timers{}:
+		return near
+	}
+	n.links.mu.Lock()
+	defer n.links.mu.Unlock()
+	d := near
+	for _, p := range n.links.peers {
+		switch {
+		case p.roundTrip > Distant && p.steady():
+			d = max(d, far)
+		case p.roundTrip > Distant:
+			d = max(d, seemsFar)
+		case p.roundTrip > Distant/2 || !p.steady():
+			d = max(d, undecided)
+		}
+	}
+	return d
+}
+
+// extent is the largest distance that any member has reported, and that member. A member that has not reported is undecided.
+func (n *Node) extent() (distance, NodeID) {
+	largest, by := n.distance(), n.cfg.ID
+	n.links.mu.Lock()
+	defer n.links.mu.Unlock()
+	for id, p := range n.links.peers {
+		d := p.report.Distance
+		if d == unreported {
+			d = undecided
+		}
+		if d > largest || d == largest && id < by {
+			largest, by = d, id
+		}
+	}
+	return largest, by
+}
+
+// AcrossSites reports whether this node uses the longer timers now.
+func (n *Node) AcrossSites() bool { return n.timers().acrossSites() }
+
+// timers are those that this node uses now.
+func (n *Node) timers() Timers {
+	switch {
+	case n.cfg.Timers != Timers{}:
+		return n.cfg.Timers
+	case n.distant.Load():
+		return WAN()
+	}
+	return LAN()
+}
+
+// connectTime bounds the wait for a connection to a node.
+func (n *Node) connectTime() time.Duration { return min(4*n.timers().Heartbeat, handshakeTimeout) }
+
+// answerTime bounds the wait for an answer that a node gives at once, such as a grant or a fence. It is below two periods of the lease
+// that fits the timers, so that one lost message costs one renewal and not the lease.
+func (n *Node) answerTime() time.Duration { return n.patience() * 3 / 2 }
+
+// patience is an eighth of the lease that fits the timers.
+func (n *Node) patience() time.Duration {
+	if n.AcrossSites() {
+		return n.cfg.Lease.Of(lease.Long) / 8
+	}
+	return n.cfg.Lease.Period()
+}
+
+// raftTimers are the timers as raft must have them now.
+func (n *Node) raftTimers() Timers {
+	t := n.timers()
+	if n.cfg.Timers == (Timers{}) {
+		// Raft cannot reload this one, and it must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
+		t.LeaderLease = LAN().Heartbeat
+	}
+	switch {
+	case n.behind.Load():
+		t.Heartbeat, t.Election = never, never
+	case n.IsLeader():
+		// A leader uses Heartbeat only to space its heartbeats, and a follower may still have the short timers.
+		t.Heartbeat = min(t.Heartbeat, max(t.LeaderLease, LAN().Heartbeat))
+	}
+	return t
+}
+
+// fitTimers chooses the timers by what the members report, and gives them to raft. It needs no leader. A long lease in the state counts
+// too, so that a restarted node does not have to measure first.
+func (n *Node) fitTimers() error {
+	n.fitting.Lock()
+	defer n.fitting.Unlock()
+	extent, _ := n.extent()
+	length, _ := n.cfg.LeaseLength()
+	distant := extent >= seemsFar || length == lease.Long
+	if n.distant.Swap(distant) != distant && n.cfg.Timers == (Timers{}) {
+		n.log.Info("raft's timers follow the round trips", "across_sites", distant, "heartbeat", n.timers().Heartbeat)
+	}
+	r, err := n.running()
+	if err != nil {
+		return err
+	}
+	want, have := n.raftTimers(), r.ReloadableConfig()
+	if have.HeartbeatTimeout == want.Heartbeat && have.ElectionTimeout == want.Election {
+		return nil
+	}
+	have.HeartbeatTimeout, have.ElectionTimeout = want.Heartbeat, want.Election
+	if err := r.ReloadConfig(have); err != nil {
+		return fmt.Errorf("raft's timers: %w", err)
+	}
+	return nil
+}
