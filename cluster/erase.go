@@ -278,9 +278,6 @@ func (e *Eraser) trim(q *raft.AppendEntriesRequest) {
 		q.Entries = q.Entries[1:]
 	}
 	q.PrevLogEntry, q.PrevLogTerm = 0, 0 // raft compares nothing then
-	if len(q.Entries) == 0 {             // nothing behind the cut was compared, so nothing there may be committed by this
-		q.LeaderCommitIndex = min(q.LeaderCommitIndex, cut)
-	}
 }
 
 // hasCut reports whether a roll has shortened this node's log.

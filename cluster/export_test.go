@@ -49,3 +49,6 @@ func (n *Node) Configured(id NodeID) string {
 
 // RaftConns is how many connections the node has admitted for raft.
 func (n *Node) RaftConns() int { return len(n.port.raftConns()) }
+
+// TransferTo hands the leadership to a voter.
+func (n *Node) TransferTo(ctx context.Context, id NodeID) error { return n.handover.handOver(ctx, id) }

@@ -9,8 +9,9 @@ import (
 // commandFSM stands before the Config's FSM. It passes commands only: raft feeds configurations to a batching FSM too, and an
 // index that some nodes count and others do not could not be compared. It announces what was applied.
 type commandFSM struct {
-	inner   raft.FSM
-	applied func()
+	inner    raft.FSM
+	applied  func()
+	restored func() error
 }
 
 var _ raft.BatchingFSM = (*commandFSM)(nil)
@@ -54,5 +55,5 @@ func (f *commandFSM) Restore(snapshot io.ReadCloser) error {
 		return err
 	}
 	f.applied()
-	return nil
+	return f.restored()
 }

@@ -81,7 +81,7 @@ func outcome(err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrStopped):
 		return err
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrBusy

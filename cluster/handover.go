@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // Raft elects whoever asks first. Where nodes differ in how well they lead, the leader hands over to a better one when it is sure of it.
@@ -151,9 +149,7 @@ func (s *handover) loop(ctx context.Context) error {
 func (s *handover) handOver(ctx context.Context, id NodeID) error {
 	ctx, cancel := context.WithTimeout(ctx, s.node.timers().Election)
 	defer cancel()
-	to := find(s.node.servers(), id)
-	_, err := s.node.ask(ctx, func(r *raft.Raft) raft.Future { return r.LeadershipTransferToServer(to.ID, to.Address) })
-	return err
+	return s.node.transferTo(ctx, id)
 }
 
 // handovers are spaced: the sooner this node leads again, the longer it keeps the leadership.

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -34,7 +33,7 @@ func (n *Node) Leader() (NodeID, bool) {
 		return "", false
 	}
 	_, id := r.LeaderWithID()
-	if n.behind.Load() && time.Since(r.LastContact()) > n.timers().Heartbeat {
+	if n.behind.Load() && n.transport.Load().silent(r) > n.timers().Heartbeat {
 		return "", false // raft itself forgets a leader only when it asks for votes
 	}
 	return nodeOf(id), id != ""

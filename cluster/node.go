@@ -48,6 +48,9 @@ type Node struct {
 	control  *pool // renewals and reads
 	bulk     *pool // calls
 
+	transport atomic.Pointer[raftTransport]
+	transfer  transfer
+
 	Gossip *Gossip
 	// Leases are this node's, and while it leads those of all.
 	Leases *Leases
@@ -254,8 +257,7 @@ func (n *Node) handOver(ctx context.Context) {
 // StepDown hands the leadership to another voter, before this node is stopped or upgraded: it spares the others an election.
 // ErrNotLeader if there is nothing to hand over.
 func (n *Node) StepDown(ctx context.Context) error {
-	_, err := n.ask(ctx, change{kind: stepDown}.start)
-	return err
+	return n.transferTo(ctx, "")
 }
 
 // serveQueue runs a gRPC server until its queue closes.

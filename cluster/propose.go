@@ -43,7 +43,9 @@ func (n *Node) ask(ctx context.Context, start func(*raft.Raft) raft.Future) (raf
 	if err != nil {
 		return nil, err
 	}
-	if r.State() != raft.Leader {
+	n.transfer.writes.Add(1) // first, so that a transfer either refuses this request or waits for it
+	defer n.transfer.writes.Add(-1)
+	if r.State() != raft.Leader || n.transfer.active.Load() {
 		return nil, ErrNotLeader
 	}
 	future, err := n.futures.await(ctx, func() raft.Future { return start(r) })

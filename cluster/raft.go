@@ -51,13 +51,16 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 		abstains: n.abstains, stuck: n.disk.stuck,
 	}, stream: stream}
 	e.beats = &heartbeats{raftTransport: e.transport, timers: n.timers}
+	point := &restorePoint{disk: n.disk}
+	e.transport.follows, e.transport.match = n.follows, point.match
+	n.transport.Store(e.transport)
 	ctx, e.unscreen = context.WithCancel(ctx)
 	e.screening.Go(func() { e.transport.screen(ctx, n.behind.Load) })
 	if err := n.bootstrap(transport); err != nil {
 		e.closeTransport()
 		return nil, err
 	}
-	fsm := &commandFSM{inner: n.cfg.FSM, applied: n.NotifyApplied}
+	fsm := &commandFSM{inner: n.cfg.FSM, applied: n.NotifyApplied, restored: point.restored}
 	r, err := raft.NewRaft(n.raftConfig(), fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, e.beats)
 	if err != nil {
 		e.closeTransport()
@@ -113,7 +116,6 @@ func (e *engine) closeTransport() {
 	e.transport.Close() // first: it must know why its listener ends
 	e.stream.shut()
 	e.transport.CloseStreams()
-	e.transport.end()
 	e.unscreen()
 	e.screening.Wait()
 }

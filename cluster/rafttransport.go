@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -44,32 +44,46 @@ type raftTransport struct {
 	hasCut func() bool
 	// refused is told of a request that was refused.
 	refused func(raft.RPCHeader, error)
+	// follows reports whether this node is a follower in a term.
+	follows func(term uint64) bool
+	// match is the restorePoint's.
+	match func(*raft.AppendEntriesRequest)
 
-	beating sync.RWMutex // a heartbeat is being handled
-	over    bool
+	beat atomic.Pointer[time.Time] // when a heartbeat was last answered beside raft's main loop
 }
 
-// SetHeartbeatHandler implements raft.Transport. Heartbeats pass raft's loop by, and raft does not wait for them when it ends: one that came with a new
-// term would find the disk closed, and panic.
-func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+// SetHeartbeatHandler implements raft.Transport, and drops the handler. It would change raft's term and role beside raft's main loop, and
+// a candidate could then count a vote of the term before, and become a term's second leader (hashicorp/raft#695).
+func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// takeHeartbeats returns the heartbeats for raft's main loop. A follower answers those of its current term at once, which changes no
+// state: the loop may be waiting for the disk or restoring a snapshot, and the leader would step down for lack of answers.
+func (t *raftTransport) takeHeartbeats(ctx context.Context) <-chan raft.RPC {
+	beats := make(chan raft.RPC, 1)
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		t.beating.RLock()
-		defer t.beating.RUnlock()
-		if t.over {
-			rpc.Respond(nil, raft.ErrTransportShutdown)
+		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.follows(q.Term) {
+			rpc.Respond(&raft.AppendEntriesResponse{Term: q.Term, Success: true}, nil)
+			t.beat.Store(new(time.Now()))
+			select {
+			case beats <- raft.RPC{Command: q, RespChan: make(chan raft.RPCResponse, 1)}:
+			default: // one is waiting already
+			}
 			return
 		}
-		if !t.refuse(rpc) {
-			handle(rpc)
+		select {
+		case beats <- rpc:
+		case <-ctx.Done():
 		}
 	})
+	return beats
 }
 
-// end waits for heartbeats that are being handled, and lets no other be.
-func (t *raftTransport) end() {
-	t.beating.Lock()
-	defer t.beating.Unlock()
-	t.over = true
+// silent is for how long no leader has been heard. Raft's own record stands still while its main loop is busy.
+func (t *raftTransport) silent(r *raft.Raft) time.Duration {
+	if beat := t.beat.Load(); beat != nil {
+		return min(time.Since(*beat), time.Since(r.LastContact()))
+	}
+	return time.Since(r.LastContact())
 }
 
 // Consumer implements raft.Transport.
@@ -78,28 +92,41 @@ func (t *raftTransport) Consumer() <-chan raft.RPC { return t.heard }
 // screen passes the requests of others on to raft until ctx ends. While this node is behind it answers for raft who asks for its vote, or wants it to
 // lead.
 func (t *raftTransport) screen(ctx context.Context, behind func() bool) {
-	for {
+	for beats := t.takeHeartbeats(ctx); ; {
+		var rpc raft.RPC
 		select {
-		case rpc := <-t.NetworkTransport.Consumer():
-			if rpc.Reader != nil {
-				rpc.RespChan = afterSnapshot(ctx, rpc)
-			}
-			if t.refuse(rpc) || behind() && refuseVote(rpc) {
-				continue
-			}
-			if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				t.trim(q)
-			}
-			select {
-			case t.heard <- rpc:
-			case <-ctx.Done():
-				return
-			}
+		case rpc = <-t.NetworkTransport.Consumer():
+		case rpc = <-beats:
+		case <-ctx.Done():
+			return
+		}
+		if rpc.Reader != nil {
+			rpc.RespChan = afterSnapshot(ctx, rpc)
+		}
+		if t.refuse(rpc) || behind() && refuseVote(rpc) {
+			continue
+		}
+		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+			capCommit(q)
+			t.trim(q)
+			t.match(q)
+		}
+		select {
+		case t.heard <- rpc:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
+
+// capCommit lets a request commit only entries that it has compared. Raft commits up to the end of the follower's log, where there may be
+// entries of a former leader.
+func capCommit(q *raft.AppendEntriesRequest) {
+	q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastOf(q))
+}
+
+// lastOf is the index up to which a follower that accepts the request has the leader's log.
+func lastOf(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
 // afterSnapshot returns a channel whose answer is sent when the snapshot has been read to its end. Raft does not read the rest of a snapshot that it refuses, and would
 // then take it for the next messages, which raftConn has not checked. The goroutine ends with the connection at the latest, like raft's own.
@@ -316,3 +343,9 @@ type dialError struct {
 
 func (e *dialError) Error() string { return string(e.to) + ": " + e.cause.Error() }
 func (e *dialError) Unwrap() error { return e.cause }
+
+// follows reports whether this node is a follower in a term.
+func (n *Node) follows(term uint64) bool {
+	r, err := n.running()
+	return err == nil && r.State() == raft.Follower && r.CurrentTerm() == term
+}

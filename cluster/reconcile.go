@@ -191,6 +191,9 @@ func (n *Node) reconcile(ctx context.Context, seen *constancy) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+	if c.kind == stepDown {
+		return n.StepDown(ctx)
+	}
 	_, err := n.ask(ctx, c.start)
 	table.SetVoters(names(n.Voters()))
 	if err == nil {
@@ -212,10 +215,8 @@ func (c change) start(r *raft.Raft) raft.Future {
 		return r.AddVoter(id, addr, 0, changeTimeout)
 	case demote:
 		return r.DemoteVoter(id, 0, changeTimeout)
-	case removeServer:
-		return r.RemoveServer(id, 0, changeTimeout)
 	default:
-		return r.LeadershipTransfer()
+		return r.RemoveServer(id, 0, changeTimeout)
 	}
 }
 

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -13,16 +14,18 @@ import (
 type teller struct {
 	node      *Node
 	mu        sync.Mutex
-	followers map[NodeID]*follower
+	term      uint64
+	followers map[NodeID]*follower // in that term
 	all       sync.WaitGroup
 }
 
 // follower is what a leader knows of one: indexes of the log.
 type follower struct {
-	has   uint64 // its last entry that it has confirmed
-	told  uint64 // up to where it knows that entries are committed
-	wants uint64 // up to where somebody waits there
-	busy  bool   // a message is under way
+	has   uint64    // its last entry that it has confirmed
+	told  uint64    // up to where it knows that entries are committed
+	wants uint64    // up to where somebody waits there
+	busy  bool      // a message is under way
+	heard time.Time // when it last accepted a message
 }
 
 func newTeller(n *Node) *teller { return &teller{node: n, followers: make(map[NodeID]*follower)} }
@@ -83,9 +86,24 @@ func (t *teller) loop(ctx context.Context) error {
 func (t *teller) confirmed(by NodeID, q *raft.AppendEntriesRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f, last := t.of(by), q.PrevLogEntry+uint64(len(q.Entries))
-	f.has, f.told = max(f.has, last), max(f.told, min(last, q.LeaderCommitIndex))
+	if q.Term < t.term {
+		return
+	}
+	if q.Term > t.term {
+		t.term = q.Term
+		clear(t.followers)
+	}
+	f, last := t.of(by), lastOf(q)
+	f.has, f.told, f.heard = max(f.has, last), max(f.told, min(last, q.LeaderCommitIndex)), time.Now()
 	t.tellNow(by, f)
+}
+
+// upToDate reports whether a follower has confirmed the log of a term up to last, and has answered within the heartbeat timeout.
+func (t *teller) upToDate(id NodeID, term, last uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.of(id)
+	return t.term == term && f.has >= last && time.Since(f.heard) < t.node.timers().Heartbeat
 }
 
 // tellNow sends a message if there is something to say that the follower can take, and none under way: what is committed meanwhile goes with
@@ -114,7 +132,7 @@ func (t *teller) sayCommitted(to NodeID, index uint64) {
 		return
 	}
 	_ = transport.AppendEntries(server.ID, "", &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.node.self), Addr: transport.EncodePeer(t.node.self, transport.LocalAddr())},
+		RPCHeader: t.node.header(),
 		Term:      last.Term, PrevLogEntry: index, PrevLogTerm: last.Term, LeaderCommitIndex: index,
 	}, new(raft.AppendEntriesResponse))
 }

@@ -4,6 +4,7 @@
 #
 #   ./scripts/planted.sh campaign [FLAG…]   four rules of revocation and audit are removed; the flags go to the fault campaign
 #   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
+#   ./scripts/planted.sh raft               the guard against two leaders in one term is removed
 #   ./scripts/planted.sh check              only checks that each fault can still be planted
 #   ./scripts/planted.sh build DIR          only builds the campaign's programs, in DIR
 set -euo pipefail
@@ -38,6 +39,13 @@ remove_rules() {
     's/^\t\tg\.leaves\(ctx, req, v\)$/if planted != "no-batch-check" || req.count == 0 { & }/' \
     's/^\tv, err := g\.checkAgain\(ctx, req, first\)$/if planted == "no-batch-check" \&\& req.count > 0 { return first, nil }; &/'
   edit vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
+}
+
+# Heartbeats bypass raft's main loop again. The campaign's faults almost never order the messages as this needs, so a staged test does.
+allow_two_leaders() {
+  edit cluster/rafttransport.go \
+    's/^(func .* SetHeartbeatHandler\()(func\(raft\.RPC\)\)) \{\}$/\1h \2 { t.NetworkTransport.SetHeartbeatHandler(h) }/' \
+    's/^\tt\.NetworkTransport\.SetHeartbeatHandler\(func/\t_ = (func/'
 }
 
 break_promises() {
@@ -102,6 +110,12 @@ case ${1:-} in
     attack no-batch-check "a node paused at work" "${@:2}"
     attack no-durable-record "a node killed" "${@:2}"
     ;;
+  raft)
+    allow_two_leaders
+    echo "{\"Replace\": {\"$PWD/cluster/rafttransport.go\": \"$work/edited/cluster/rafttransport.go\"}}" >"$work/overlay.json"
+    fails go test -vet=off -overlay "$work/overlay.json" -run '^TestATermHasOneLeader$' ./cluster
+    caught two-leaders 'two leaders in term'
+    ;;
   compatibility)
     # These checks read the source, so they need a whole copy. Its path is the same in every run, for the build cache.
     copy=$PWD/.cache/planted
@@ -120,8 +134,8 @@ case ${1:-} in
     caught "a removed protobuf field" '^buf breaking: .* BREAK'
     caught "a changed Go constant" '^apidiff: transport/kind BREAKS'
     ;;
-  check) remove_rules; break_promises ;;
+  check) remove_rules; allow_two_leaders; break_promises ;;
   build) mkdir -p "${2:?name a directory}"; build "$2" ;;
-  *) sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+  *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 exit $missed

@@ -188,8 +188,13 @@ func (s *Store) Resume(behind bool) error {
 		}
 	}
 	term := max(now, s.Said().Term)
-	if term == 0 || !behind && (now == 0 || term == now) {
+	if term == 0 || !behind && now == 0 {
 		return nil
+	}
+	if !behind && term == now {
+		// Raft writes a vote's term and then its candidate (hashicorp/raft#661). After a crash between the two, the previous candidate
+		// would get that vote without a comparison of logs. So no vote is repeated after a restart.
+		return s.Set(keyLastVoteCand, nobody)
 	}
 	return errors.Join(s.SetUint64(keyLastVoteTerm, term), s.Set(keyLastVoteCand, nobody), s.SetUint64(KeyCurrentTerm, term))
 }

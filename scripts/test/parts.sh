@@ -71,6 +71,10 @@ part planted "the fault campaign catches four programs that lack a rule" tier=ch
   covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' files='scripts/planted\.sh'
 part_planted() { ./scripts/planted.sh campaign; }
 
+part two-leaders "a staged election catches a program that can elect two leaders in one term" tier=changed slice=5 \
+  covers='cluster/raft' files='scripts/planted\.sh'
+part_two-leaders() { ./scripts/planted.sh raft; }
+
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" tier=changed slice=12 \
   package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
   covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'

@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// transferPoll is how often a transfer checks what it waits for. Writes are refused meanwhile, so it is short.
+const transferPoll = 2 * time.Millisecond
+
+var (
+	errNoSuccessor  = errors.New("no other voter that answers has the whole log")
+	errNotTakenOver = errors.New("the successor did not take over in time")
+)
+
+// transfer is the state of this node's leadership transfer, which replaces raft's. In raft v1.7.3, a second attempt at a follower that
+// does not answer can block a goroutine permanently, and the node then refuses all writes in every term that it leads (hashicorp/raft#696).
+type transfer struct {
+	active atomic.Bool  // new writes are refused, so that the successor can catch up
+	writes atomic.Int64 // requests that raft has not answered yet
+}
+
+// transferTo hands the leadership to a voter, or to any voter if the name is empty. It returns nil once this node has stopped leading.
+// Each of its two phases takes at most an election timeout.
+func (n *Node) transferTo(ctx context.Context, to NodeID) error {
+	r, err := n.running()
+	if err != nil {
+		return err
+	}
+	term, limit := r.CurrentTerm(), n.timers().Election
+	deposed := func() bool { return r.State() != raft.Leader || r.CurrentTerm() != term }
+	if deposed() || !n.transfer.active.CompareAndSwap(false, true) {
+		return ErrNotLeader
+	}
+	defer n.transfer.active.Store(false)
+
+	var successor raft.Server
+	for began := time.Now(); successor.ID == ""; {
+		// A write that is under way may still extend the log. A stuck state machine answers none, and must not prevent the transfer.
+		if n.transfer.writes.Load() == 0 || time.Since(began) > limit/2 {
+			successor = n.successor(to, term, r.LastIndex())
+		}
+		switch {
+		case deposed():
+			return nil
+		case successor.ID == "" && (time.Since(began) > limit || !pause(ctx, transferPoll)):
+			return errors.Join(errNoSuccessor, ctx.Err())
+		}
+	}
+
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNotTakenOver)
+	defer cancel()
+	refused := make(chan error, 1)
+	n.teller.all.Go(func() {
+		request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
+		if err := n.transport.Load().TimeoutNow(successor.ID, successor.Address, request, new(raft.TimeoutNowResponse)); err != nil {
+			refused <- err
+		}
+	})
+	for !deposed() {
+		select {
+		case err := <-refused:
+			return fmt.Errorf("asking %s to take over: %w", nodeOf(successor.ID), err)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(transferPoll):
+		}
+	}
+	return nil
+}
+
+// successor returns a voter that has answered lately and has the log up to last; the zero value if there is none. If a name is given, only
+// that voter is considered. Voters take turns, so that two unfit leaders do not hand over to each other without end.
+func (n *Node) successor(name NodeID, term, last uint64) raft.Server {
+	servers := n.servers()
+	after := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == n.self }) + 1
+	for _, s := range slices.Concat(servers[after:], servers[:after]) {
+		id := nodeOf(s.ID)
+		if s.Suffrage == raft.Voter && s.ID != n.self && (name == "" || name == id) && n.teller.upToDate(id, term, last) {
+			return s
+		}
+	}
+	return raft.Server{}
+}
