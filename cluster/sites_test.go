@@ -9,28 +9,27 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/cluster/lease"
+	"github.com/conclave-vault/conclave/cluster/seed"
 )
 
-// roundTrips between nodes n1, n2, …, in milliseconds. Row i has those to the nodes before i.
-type roundTrips [][]time.Duration
+var threeSites, farthest = clustertest.ThreeSites(), apart(400)
 
-var (
-	threeSites = roundTrips{{}, {80}, {180, 240}}
-	farthest   = roundTrips{{}, {400}, {400, 400}}
-	fiveSites  = roundTrips{{}, {80}, {180, 240}, {70, 150, 110}, {200, 280, 110, 140}}
-)
+// apart is three sites with one round trip between all, in milliseconds.
+func apart(ms int) clustertest.RoundTrips {
+	return clustertest.RoundTrips{{0, ms, ms}, {ms, 0, ms}, {ms, ms, 0}}
+}
 
 func nth(i int) cluster.NodeID { return cluster.NodeID(fmt.Sprint("n", i+1)) }
 
-// spread moves the nodes apart.
-func (w *world) spread(layout roundTrips) {
-	for a, row := range layout {
-		for b, ms := range row {
-			w.net.Delay(string(nth(a)), string(nth(b)), ms*time.Millisecond/2)
-			w.net.Delay(string(nth(b)), string(nth(a)), ms*time.Millisecond/2)
-		}
+// spread puts each node in a site of its own.
+func (w *world) spread(layout clustertest.RoundTrips) {
+	var sites [][]string
+	for i := range layout {
+		sites = append(sites, []string{string(nth(i))})
 	}
+	w.net.LayOut(layout, sites...)
 }
 
 // recordsLength has the register hold the length of leases, as feature level 3 does.
@@ -46,7 +45,7 @@ func (w *world) recordsLength() {
 }
 
 // acrossSites forms a cluster without a setting, and waits until it has fitted itself to a layout.
-func (w *world) acrossSites(layout roundTrips) {
+func (w *world) acrossSites(layout clustertest.RoundTrips) {
 	w.t.Helper()
 	w.recordsLength()
 	w.form(len(layout))
@@ -132,11 +131,11 @@ func TestTheLeaseFollowsTheRoundTrips(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		for i, l := range w.nodes["n3"].Links() {
-			if l.RoundTrip != threeSites[2][i]*time.Millisecond || !l.Steady || l.Silent || l.Via != "" {
+			if l.RoundTrip != 2*threeSites.OneWay(2, i) || !l.Steady || l.Silent || l.Via != "" {
 				t.Errorf("n3 has %+v", l)
 			}
 		}
-		w.spread(roundTrips{{}, {0}, {0, 0}})
+		w.spread(apart(0))
 		w.within(time.Minute, "only short leases", func() bool {
 			if _, wait := first.Leases.Length(); wait > 4*time.Second {
 				return false
@@ -171,9 +170,9 @@ func TestTimersFitWithoutALeader(t *testing.T) {
 func TestTheLeadersSiteIsLost(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		layout roundTrips
+		layout clustertest.RoundTrips
 		lost   int // n1 and the next
-	}{"three sites": {threeSites, 1}, "400 ms": {farthest, 1}, "two of five sites": {fiveSites, 2}} {
+	}{"three sites": {threeSites, 1}, "400 ms": {farthest, 1}, "two of five sites": {clustertest.FiveSites(), 2}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			inWorld(t, func(t *testing.T, w *world) {
@@ -236,7 +235,7 @@ func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
 		defer w.serving("n1", "n2", "n3")()
 		term := w.nodes["n1"].Term()
 		for range 3 {
-			w.spread(roundTrips{{}, {1500}, {1500, 1500}})
+			w.spread(apart(1500))
 			time.Sleep(3 * time.Second)
 			w.spread(threeSites)
 			time.Sleep(5 * time.Second)
@@ -248,6 +247,21 @@ func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
 		if now := w.nodes["n1"].Term(); now != term {
 			t.Errorf("the term went from %d to %d", term, now)
 		}
+	})
+}
+
+func TestLostPacketsCostNoLease(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(t *testing.T, w *world) {
+		w.acrossSites(threeSites)
+		defer w.serving("n1", "n2", "n3")()
+		by := seed.Rand(t)
+		for from := range 3 {
+			for _, to := range w.others(nth(from)) {
+				w.net.Lose(string(nth(from)), to, 0.1, by.Uint64())
+			}
+		}
+		time.Sleep(2 * time.Minute)
 	})
 }
 

@@ -118,7 +118,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 	others := `applied now cluster lastBarrier restriction leftAvailable drained wrapped tree tokens identities byName names barriers requests perClass lostTaints schedule uses worn ledger
 		grantChanges access changeRequests issuers issued issuedEnds issuedCounts people graces held former rosters master ceremonies form parts digestOnce copying digest
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
-		Kept Approvals Moved ErasedAt HeldForgotten Floor
+		Kept Approvals Moved ErasedAt HeldForgotten Floor Lease
 		objects
 		Migration mounts wallets spends withdrawals allowances windows`
 	for _, of := range []reflect.Type{reflect.TypeFor[State](), reflect.TypeFor[Cluster]()} {

@@ -112,7 +112,7 @@ func TestConfigurations(t *testing.T) {
 				got, err := config.Load(l.config(p.ID))
 				must(t, err)
 				want := config.Config{
-					Node: p.ID, Datacenter: "dev", DataDir: filepath.Dir(l.membership(p.ID)), Seal: "peers", Network: "lan",
+					Node: p.ID, Datacenter: "dev", DataDir: filepath.Dir(l.membership(p.ID)), Seal: "peers",
 					API: config.Endpoint{Bind: p.API, Advertise: p.API}, Cluster: config.Endpoint{Bind: p.Cluster, Advertise: p.Cluster},
 					Gossip: config.Endpoint{Bind: p.Gossip, Advertise: p.Gossip}, Peers: map[string]string{other.ID: other.Cluster},
 					HSM: config.HSM{Type: "soft", PIN: config.PIN{File: l.secret(p.ID + ".pin")}}, Log: config.Log{Level: "info", Format: "text"},

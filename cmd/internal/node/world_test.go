@@ -135,7 +135,7 @@ func (w *world) config(id fsm.NodeID) config.Config {
 		dir = filepath.Join(w.dir, name)
 	}
 	return config.Config{
-		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal, Network: "lan",
+		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal,
 		API: config.Endpoint{Bind: name + ":2", Advertise: name + ":2"}, Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
 		Backup: w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
