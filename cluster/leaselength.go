@@ -17,15 +17,15 @@ type LeaseChange struct {
 }
 
 // Length returns the length of serving leases, and how long a restriction waits at most for a node that is lost with one. Below feature
-// level 3 both are this node's estimate.
+// level 3 both follow from this node's last grant.
 func (l *Leases) Length() (length, wait time.Duration) {
 	granted, _ := l.cfg.LeaseLength()
-	if granted == lease.Unrecorded && l.node.distance() == setFar {
-		granted = lease.Long
+	outstanding := lease.Long
+	if granted == lease.Short || granted == lease.Unrecorded && l.holder.ShortTerm() != 0 {
+		outstanding = lease.Short
 	}
-	outstanding := granted
-	if granted == lease.Shortening {
-		outstanding = lease.Long
+	if granted == lease.Unrecorded && l.Current().Remaining() > l.cfg.Lease.D {
+		granted = lease.Long
 	}
 	return l.cfg.Lease.Of(granted), l.cfg.Lease.W(l.cfg.Lease.Of(outstanding))
 }
