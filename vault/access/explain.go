@@ -58,10 +58,32 @@ func target(s *fsm.State, action, path string) (*fsm.Deed, fsm.Resource, error) 
 
 // Explain says whether somebody may do something, and why. Everybody can ask about himself; about others, who oversees the path.
 func (k *Keeper) Explain(ctx context.Context, c policy.Principal, q Query) (Explanation, error) {
+	if e, may := k.mayIssue(ctx, c, q); may {
+		return e, nil
+	}
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ListGrants, fsm.Resource{})
 	if err != nil {
 		return Explanation{}, err
 	}
+	return q.answer(s, c)
+}
+
+// mayIssue gives an unconditional yes to a caller's own question about issuing from this node's state, as issuing itself would. Vault's
+// API asks that before every certificate for which it generates the key.
+func (k *Keeper) mayIssue(ctx context.Context, c policy.Principal, q Query) (Explanation, bool) {
+	if q.Action != string(fsm.OpIssue) || q.As != "" {
+		return Explanation{}, false
+	}
+	policy.Note(ctx, fsm.ListGrants)
+	s, own := k.plane.Local(fsm.KeyName(q.Path))
+	if !own || policy.Authorize(s, c, fsm.ListGrants, fsm.Resource{}) != nil {
+		return Explanation{}, false
+	}
+	e, err := q.answer(s, c)
+	return e, err == nil && e.Allowed && len(e.Needs) == 0
+}
+
+func (q Query) answer(s *fsm.State, c policy.Principal) (Explanation, error) {
 	d, on, err := target(s, q.Action, q.Path)
 	if err != nil {
 		return Explanation{}, err

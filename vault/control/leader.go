@@ -54,6 +54,9 @@ func (p *Plane) foresee(ctx context.Context, e fsm.Entry) (r fsm.Result, decided
 		r, _ = s.Preview(e.Stamped(p.Clock.Stamp(ctx)))
 		return r, r.Code != fsm.CodeOK, nil
 	}
+	if _, logged := s.Preview(e.Stamped(p.Clock.Stamp(ctx))); logged { // the commit proves that this node leads
+		return r, false, nil
+	}
 	if s, err = p.Current(ctx); err != nil { // another leader may have changed what this one finds unchanged
 		return r, false, err
 	}

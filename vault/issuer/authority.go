@@ -327,7 +327,7 @@ func (k *Keeper) signingIssuer(ctx context.Context, c policy.Principal, name fsm
 	if err != nil {
 		return i, err
 	}
-	return k.Get(ctx, c, name) // a rotation or a new key must be seen
+	return k.Get(ctx, c, name) // a rotation, a new key or the first try of a repeat must be seen
 }
 
 // prepare returns the certificate that is to be signed, the authority that signs it, and its lifetime.

@@ -272,6 +272,29 @@ func (k *Keeper) begin(ctx context.Context, c policy.Principal, kind fsm.Issues,
 	return j, nil
 }
 
+// beginCertificate is begin for what is recorded. It asks the leader first, unless this node's own state is enough.
+func (k *Keeper) beginCertificate(ctx context.Context, c policy.Principal, kind fsm.Issues, o Order) (job, error) {
+	if !k.issuesLocally(o.Issuer) {
+		if _, err := k.plane.Current(ctx); err != nil {
+			return job{}, err
+		}
+	}
+	return k.begin(ctx, c, kind, o)
+}
+
+// issuesLocally reports whether a certificate can be signed from this node's own state. That state has every acknowledged restriction,
+// but it may lack the first try of a repeated request. The repeat is then signed again and gets the first certificate, so the second
+// signature must cost neither an approval nor a part of a usage limit.
+func (k *Keeper) issuesLocally(name fsm.KeyName) bool {
+	fenced := k.guard.Fences() != nil // any key's, because the key to be certified may be the one that was reported as compromised
+	s, own := k.plane.Local(name)
+	if fenced || !own {
+		return false
+	}
+	key := s.KeyRecord(name)
+	return s.Classes().Record(key.Class).Approval(fsm.ApprovalUse).Quorum == 0 && s.Ledger().Limit(key).None()
+}
+
 // now is the time that most nodes have: verifiers go by clocks, and one wrong clock must not date a certificate.
 func (k *Keeper) now(ctx context.Context) time.Time {
 	now, sure := k.plane.Clock.Known()
@@ -289,17 +312,16 @@ func (j job) use(v fsm.Version, names []string, subject []byte) guard.Request {
 }
 
 // record has sign make a certificate, and returns it when the log has it. A repeat of the request gets the first one, and nothing is signed for it.
+// That takes a state which has the first try: see issuesLocally.
 // Asked is what the client said; command wraps what was signed.
 func (k *Keeper) record(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, draft fsm.Issued, sign func(*fsm.Issued) error, command func(fsm.Issued) fsm.Command) (Certificate, error) {
 	if id == "" {
 		return Certificate{}, invalid("a certificate needs a request id (UUIDv7)")
 	}
-	s, err := k.plane.Current(ctx)
-	if err == nil && !s.Remembers(c.ID, id) {
-		err = sign(&draft)
-	}
-	if err != nil {
-		return Certificate{}, err
+	if !k.plane.State().Remembers(c.ID, id) {
+		if err := sign(&draft); err != nil {
+			return Certificate{}, err
+		}
 	}
 	r, err := k.plane.Write(ctx, c, id, asked, command(draft))
 	if err != nil {

@@ -145,7 +145,7 @@ func (j job) principals(asked []string) (names []string, err error) {
 
 // IssueSSH signs a certificate for a public key (OpenSSH's PROTOCOL.certkeys). The order's names are principals, without a kind: the template says whether they are accounts or hosts.
 func (k *Keeper) IssueSSH(ctx context.Context, c policy.Principal, id fsm.RequestID, o Order, publicKey string) (Certificate, error) {
-	j, err := k.begin(ctx, c, fsm.IssuesSSH, o)
+	j, err := k.beginCertificate(ctx, c, fsm.IssuesSSH, o)
 	if err != nil {
 		return Certificate{}, err
 	}

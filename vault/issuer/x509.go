@@ -166,11 +166,17 @@ func strong(public crypto.PublicKey) error {
 
 // IssueX509 signs a certificate by a template. Without names the order has those of the subject's request.
 func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.RequestID, o Order, sub Subject) (Certificate, error) {
-	j, err := k.begin(ctx, c, fsm.IssuesX509, o)
+	j, err := k.beginCertificate(ctx, c, fsm.IssuesX509, o)
 	if err != nil {
 		return Certificate{}, err
 	}
 	request, err := sub.read(j.State, c)
+	if err != nil && sub.Key != "" { // the key, or the right to read it, may be newer than this node's state
+		err = k.settled(ctx, sub.Key, func(s *fsm.State) (err error) {
+			request, err = sub.read(s, c)
+			return err
+		})
+	}
 	if err != nil {
 		return Certificate{}, err
 	}
