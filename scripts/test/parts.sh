@@ -20,7 +20,7 @@ exactly() { local IFS='|'; echo "^($*)\$"; }
 # packages prints all but the end-to-end tests, which have parts of their own. The slowest come first, and the others fill the second core.
 packages() {
   local slowest=("$node" ./cmd/internal/commands ./cluster ./transport ./fsm)
-  { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases)$/)'
+  { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
 }
 
 any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'

@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Measures a cluster across sites, and prints the tables of docs/design/performance.md. It needs root, /dev/net/tun and nsenter.
+#
+#   ./scripts/sites.sh                                  three sites with a node each
+#   ./scripts/sites.sh -layout five                     five sites with nine nodes
+#   ./scripts/sites.sh -only create,cut -binary FILE    some rows, with a program that is already built
+#   ./scripts/sites.sh -help                            all flags, and the names of the rows
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+
+work=$(mktemp -d -t conclave-sites-XXXXXX)
+trap 'rm -rf "$work"' EXIT
+go build -C "$root" -o "$work/sites" ./cmd/e2e/sites
+"$work/sites" "$@"
