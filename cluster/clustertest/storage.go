@@ -48,7 +48,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 func (s *store) DeleteRange(first, last uint64) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.InmemStore.DeleteRange(first, last)
+	return s.InmemStore.DeleteRange(max(first, 1), last) // Raft compacts an empty log from 0, and the last index would wrap around
 }
 
 func (s *store) Set(key, value []byte) error {
