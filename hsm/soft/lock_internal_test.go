@@ -20,7 +20,7 @@ func TestCloseUnlocksDespiteAChild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer unix.Close(child)
+	defer func() { _ = unix.Close(child) }()
 	if err := token.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,7 @@ func dropDraft(path string) error {
 	} else if err != nil {
 		return err
 	}
-	defer filelock.Close(f)
+	defer func() { _ = filelock.Close(f) }()
 	if err := claimDraft(f); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func place(path string, mode os.FileMode, move func(from, to string) error, writ
 	if err != nil {
 		return err
 	}
-	defer filelock.Close(f) // last: the lock keeps others from removing the draft before it is in its place
+	defer func() { _ = filelock.Close(f) }() // last: the lock keeps others from removing the draft before it is in its place
 	err = write(f)
 	if err == nil {
 		err = errors.Join(f.Chmod(mode), f.Sync())

@@ -121,7 +121,7 @@ func Run(ctx context.Context, opt Options) error {
 	if err != nil {
 		return err
 	}
-	defer filelock.Close(lock)
+	defer func() { _ = filelock.Close(lock) }()
 	if err := d.prepare(); err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func bulkCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer filelock.Close(j.file)
+			defer func() { _ = filelock.Close(j.file) }()
 			left := slices.DeleteFunc(slices.Clone(j.Keys), func(k chosenKey) bool { return j.before[k.Name].finished() })
 			if len(left) > 0 {
 				if err := e.Decide(cmd.Context(), j.question(left)); err != nil {
@@ -141,7 +141,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer filelock.Close(j.file)
+			defer func() { _ = filelock.Close(j.file) }()
 			e.Say("results go to %s", path)
 			return j.run(cmd.Context(), &b, c)
 		}),
