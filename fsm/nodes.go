@@ -174,11 +174,12 @@ func (c AdmitNode) apply(x *execution) error {
 	return nil
 }
 
-// MoveNode is a member's word that it is called at other addresses now.
+// MoveNode is a member's word that it has other addresses now, or another datacenter.
 type MoveNode struct {
 	Node        NodeID `cbor:"1,keyasint,omitempty"`
 	ClusterAddr string `cbor:"2,keyasint,omitempty"`
 	APIAddr     string `cbor:"3,keyasint,omitempty"`
+	Datacenter  string `cbor:"4,keyasint,omitempty" level:"3"` // empty: it stays
 }
 
 func (c MoveNode) by(_ *State, from NodeID) bool { return c.Node == from }
@@ -191,11 +192,15 @@ func (c MoveNode) apply(x *execution) error {
 	}
 	from := n.ClusterAddr + " " + n.APIAddr
 	n.ClusterAddr, n.APIAddr = c.ClusterAddr, c.APIAddr
+	detail := ""
+	if c.Datacenter != "" {
+		n.Datacenter, detail = c.Datacenter, fmt.Sprintf("datacenter=%q", c.Datacenter)
+	}
 	if err := validNode(n); err != nil {
 		return err
 	}
 	x.state.nodes.Set(n.ID, &n)
-	x.emit(Event{Subject: nodeSubject(n.ID), From: from, To: c.ClusterAddr + " " + c.APIAddr})
+	x.emit(Event{Subject: nodeSubject(n.ID), From: from, To: c.ClusterAddr + " " + c.APIAddr, Detail: detail})
 	return nil
 }
 

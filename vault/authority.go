@@ -377,7 +377,7 @@ func (a *Authority) renew(ctx context.Context, n fsm.Node) error {
 	q := certifyQuestion{Node: n.ID}
 	der, err := a.certify(ctx, q)
 	if err != nil {
-		der, err = control.AskOthers[[]byte](ctx, a.plane, control.AskTimeout, kindCertify, q, err)
+		der, err = control.AskOthers[[]byte](ctx, a.plane, a.plane.AskTimeout(), kindCertify, q, err)
 	}
 	if err != nil {
 		return err

@@ -41,7 +41,7 @@ func (b *budgets) react(s *fsm.State) {
 
 // reserve is the guard's way to more of a budget.
 func (b *budgets) reserve(ctx context.Context, r fsm.ReserveUse) error {
-	ctx, cancel := context.WithTimeout(ctx, maxReserve)
+	ctx, cancel := context.WithTimeout(ctx, b.plane.Patience(maxReserve, control.ConnectTrips))
 	defer cancel()
 	err := b.plane.Tell(ctx, r)
 	if refused, ok := errors.AsType[*control.Refused](err); err == nil || ok && refused.Code == fsm.CodeBudget {
@@ -66,7 +66,7 @@ func (b *budgets) run(ctx context.Context) error {
 			}
 			b.lapseDead(ctx, dead)
 		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), returnTime)
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.plane.Patience(returnTime, control.ConnectTrips))
 			defer cancel()
 			b.giveBack(last)
 			return ctx.Err()

@@ -52,7 +52,7 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err == nil || !errors.Is(err, hsm.ErrUnsupported) {
 		return out, err
 	}
-	if out, err = control.AskOthers[Exported](ctx, ks.plane, control.AskTimeout, kindExport, q, err); err != nil {
+	if out, err = control.AskOthers[Exported](ctx, ks.plane, ks.plane.AskTimeout(), kindExport, q, err); err != nil {
 		return Exported{}, err
 	}
 	if err := ks.guard.Passes(ctx, guard.Request{Caller: c, Op: fsm.OpExport, Name: e.Name, Version: out.Version}); err != nil {

@@ -182,7 +182,7 @@ func (sc *scheduler) rotationMaterial(ctx context.Context, s *fsm.State, d fsm.D
 		if n.ID == sc.plane.Node || n.DrainedAt != 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, control.AskTimeout)
+		ctx, cancel := context.WithTimeout(ctx, sc.plane.AskTimeout())
 		m, err := control.Ask[fsm.Material](ctx, sc.plane, n.ID, kindGenerate, q)
 		cancel()
 		if err == nil {

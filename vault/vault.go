@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/record"
 	"github.com/conclave-vault/conclave/vault/replica"
 	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/topology"
 	"github.com/conclave-vault/conclave/vault/usage"
 	"github.com/conclave-vault/conclave/vault/wallet"
 	"github.com/conclave-vault/conclave/vault/webauthn"
@@ -41,10 +42,14 @@ type Config struct {
 	GossipAddr string
 	// TangAddr is where this node serves Tang over plain HTTP; empty: it does not.
 	TangAddr string
-	Token    hsm.Token
-	Keys     guard.KeyUse
-	Replica  *replica.Replica
-	Journal  *journal.Journal
+	// Datacenter is the setting; empty: the state's label stays.
+	Datacenter string
+	// Network is what this node has measured; nil: nothing.
+	Network func() topology.View
+	Token   hsm.Token
+	Keys    guard.KeyUse
+	Replica *replica.Replica
+	Journal *journal.Journal
 	// Shortening lets old events leave the journal; zero: none does.
 	Shortening record.Shortening
 	// Usage is where each use of a key is recorded before its result leaves; whoever builds a vault runs it.
@@ -154,7 +159,7 @@ func New(cfg Config) (*Vault, error) {
 	local := func(name fsm.KeyName) (*fsm.State, bool) { return g.Local(name) }
 	v.Control = control.New(control.Config{
 		Node: cfg.Node, Boot: cfg.Boot, Replica: cfg.Replica, Proposer: cfg.Proposer, Peers: cfg.Peers, Lease: cfg.Lease, MayUse: mayUse, Local: local, Disk: cfg.Disk,
-		Now: cfg.Now, Elapsed: cfg.Elapsed, Logger: cfg.Logger,
+		Now: cfg.Now, Elapsed: cfg.Elapsed, Logger: cfg.Logger, Network: cfg.Network,
 	})
 	v.budgets = &budgets{plane: v.Control}
 	v.Crypto = &Crypto{node: cfg.Node, plane: v.Control, token: cfg.Token, gcm: cfg.Token.Info().GCM}
@@ -188,6 +193,7 @@ func New(cfg Config) (*Vault, error) {
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
 		AnchorTrouble: v.anchors.trouble,
 		TangAddr:      cfg.TangAddr,
+		Datacenter:    cfg.Datacenter,
 	})
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp

@@ -28,6 +28,10 @@ func TestEachWording(t *testing.T) {
 	if got := Conditions(healthy(), now); len(got) != 0 {
 		t.Fatalf("a status at every limit has %v", got)
 	}
+	far := func(s reply) {
+		s.FeatureLevel = 3
+		s.Nodes[0].Links = []*vaultpb.NodeLink{{To: "n2", RoundTrip: durationpb.New(80 * time.Millisecond), Steady: true, Distant: true}}
+	}
 	cases := map[string]struct {
 		change func(reply)
 		says   string
@@ -54,6 +58,11 @@ func TestEachWording(t *testing.T) {
 		"roster-outdated":            {func(s reply) { s.RosterGone = []string{"n3"} }, "still has n3"},
 		"backup-failed":              {func(s reply) { s.Nodes[0].Backup.Error = "refused" }, "n1 failed: refused"},
 		"backup-old":                 {func(s reply) { s.Nodes[0].Backup.At = in(-2*day - time.Second) }, "newer backup"},
+
+		"network-timers-short":   {func(s reply) { far(s); s.Nodes[0].Network = "lan" }, "50 ms or more away: n1;"},
+		"lease-too-short":        {func(s reply) { far(s); s.FeatureLevel, s.Nodes[0].AcrossSites = 2, true }, "at feature level 2"},
+		"datacenter-mislabelled": {func(s reply) { far(s); s.Nodes[0].Datacenter = "other" }, "same datacenter label: other;"},
+		"link-relayed":           {func(s reply) { far(s); s.Nodes[0].Links[0].Via = "n3" }, "n1 to n2 via n3;"},
 	}
 	for _, w := range wordings {
 		c, found := cases[w.condition]

@@ -31,6 +31,7 @@ func summaryOf(s *vaultpb.StatusReply) alert.Summary {
 		Keys: s.GetKeys(), KeysLeft: s.GetKeysLeft(), Names: s.GetKeys() + s.GetDestroyedKeys(), NamesLeft: s.GetNamesLeft(),
 		DrillsOverdue: len(s.GetDrillsOverdue()), Drained: drainedNodes(s),
 		Datacenters: len(datacenters), NeedsOne: len(s.GetNeededDatacenters()) > 0 || s.GetUnsealedDatacenter() != "",
+		Network: viewsOf(s), Labels: labelsOf(s), FeatureLevel: s.GetFeatureLevel(),
 	}
 }
 

@@ -27,22 +27,27 @@ func Release(version string) string {
 // Releases says what the nodes run: "0.3" if they all report that release, and otherwise "0.3 (n1, n2), 0.4 (n3)". A node that does
 // not respond is left out.
 func Releases(nodes []*vaultpb.NodeStatus) string {
-	var releases []string // in the order of the nodes
-	running := map[string][]string{}
+	return byValue(nodes, func(n *vaultpb.NodeStatus) string { return Release(n.GetVersion()) })
+}
+
+// byValue returns the value that all nodes have, or else each value with its nodes. Nodes without a value are left out.
+func byValue(nodes []*vaultpb.NodeStatus, of func(*vaultpb.NodeStatus) string) string {
+	var values []string // in the order of the nodes
+	having := map[string][]string{}
 	for _, n := range nodes {
-		release := Release(n.GetVersion())
-		if release == "" {
+		value := of(n)
+		if value == "" {
 			continue
 		}
-		if running[release] == nil {
-			releases = append(releases, release)
+		if having[value] == nil {
+			values = append(values, value)
 		}
-		running[release] = append(running[release], n.GetId())
+		having[value] = append(having[value], n.GetId())
 	}
-	for i, release := range releases {
-		if len(running[release]) < len(nodes) {
-			releases[i] = fmt.Sprintf("%s (%s)", release, strings.Join(running[release], ", "))
+	for i, value := range values {
+		if len(having[value]) < len(nodes) {
+			values[i] = fmt.Sprintf("%s (%s)", value, strings.Join(having[value], ", "))
 		}
 	}
-	return strings.Join(releases, ", ")
+	return strings.Join(values, ", ")
 }

@@ -102,3 +102,8 @@ func keepersOf(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) []string {
 		return id == n.GetId() || nodeNamed(s, id).GetStanding() != fsm.StandingServing.String()
 	})
 }
+
+// SealModes lists the nodes' seal settings in the way of Releases.
+func SealModes(nodes []*vaultpb.NodeStatus) string {
+	return byValue(nodes, (*vaultpb.NodeStatus).GetSeal)
+}

@@ -190,6 +190,6 @@ func (s ceremoniesServer) GetRosters(ctx context.Context, _ *vaultpb.GetRostersR
 func (s ceremoniesServer) GetViews(ctx context.Context, r *vaultpb.GetViewsRequest) (*vaultpb.GetViewsReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.GetViewsReply, error) {
 		views, index, err := s.vault.Seal.Views(ctx, c, r.GetNonce())
-		return &vaultpb.GetViewsReply{Views: each(views, viewToPB), Index: index}, err
+		return viewsToPB(views, index), err
 	})
 }

@@ -35,6 +35,7 @@ func (s clusterServer) Status(ctx context.Context, _ *vaultpb.StatusRequest) (*v
 			RosterGone: each(st.Gone, nodeName), Cluster: st.Cluster.ID, Leader: string(st.Leader), Nodes: each(st.Nodes, nodeStatusToPB), Node: string(st.Node), Dev: st.Cluster.Dev,
 			MasterGeneration: st.Generation, RosterVersion: st.Roster, LogSize: st.LogSize, Index: st.Index,
 			FeatureLevel: st.Cluster.FeatureLevel, AdministratorsUntil: stamp(st.AdministratorsUntil), Leaderless: st.Leaderless,
+			LeaseLength: period(st.Lease), RevocationWait: period(st.Wait), RevocationWaitLow: period(st.LowWait),
 			MayDecrypt: each(st.Graces, graceToPB), NeededDatacenters: st.NeededDatacenters, UnsealedDatacenter: st.UnsealedDatacenter,
 			Keys: uint64(st.Keys.Living), KeysLeft: uint64(st.Keys.Left()), DestroyedKeys: uint64(st.Keys.Destroyed), NamesLeft: uint64(st.Keys.NamesLeft()),
 		}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // each converts a list; nil stays nil.
@@ -92,6 +93,13 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 		DiskFree: n.DiskFree, DiskTotal: n.DiskTotal, DiskFullIn: period(n.DiskFullIn), DiskTrouble: n.DiskTrouble, UsageTrouble: n.UsageTrouble, SyslogTrouble: n.SyslogTrouble,
 		AnchorTrouble: n.AnchorTrouble,
 		TangAddr:      n.TangAddr,
+		Seal:          string(n.Seal), Network: n.Network.Setting, AcrossSites: n.Network.AcrossSites, Links: each(n.Network.Links, nodeLinkToPB),
+	}
+}
+
+func nodeLinkToPB(l topology.Link) *vaultpb.NodeLink {
+	return &vaultpb.NodeLink{
+		To: string(l.To), RoundTrip: period(l.RoundTrip), Steady: l.Steady, Distant: l.Distant, Silent: l.Silent, Via: string(l.Via),
 	}
 }
 

@@ -11,6 +11,19 @@ import (
 	"github.com/conclave-vault/conclave/vault/seal"
 )
 
+func viewsToPB(views []seal.SignedView, index uint64) *vaultpb.GetViewsReply {
+	reply := &vaultpb.GetViewsReply{Index: index}
+	for _, v := range views {
+		if v.Enrolled {
+			reply.Views = append(reply.Views, viewToPB(v))
+		}
+		if v.Mode != "" {
+			reply.SealModes = append(reply.SealModes, &vaultpb.SealMode{Node: string(v.View.Node), Mode: string(v.Mode), Signature: v.ModeSignature})
+		}
+	}
+	return reply
+}
+
 func viewToPB(v seal.SignedView) *vaultpb.NodeView {
 	if v.Error != "" {
 		return &vaultpb.NodeView{Node: string(v.View.Node), Error: v.Error}

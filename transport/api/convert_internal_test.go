@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/record"
 	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // conversion is one converter to protobuf, seen from outside: which field of the message tells which field of the domain.
@@ -45,7 +46,7 @@ func conversions() map[string]conversion {
 	verdict, answer, label, custodian := filled[fsm.ShareVerdict](), filled[seal.ShareVerdict](), filled[fsm.Label](), filled[fsm.Custodian]()
 	page, chain, lack := filled[record.EventPage](), filled[seal.Rosters](), filled[fsm.Lack]()
 	checkpoint, proven := filled[record.Checkpoint](), filled[record.ProvenEvent]()
-	budget, approval := filled[fsm.Budget](), filled[fsm.Approval]()
+	budget, approval, path := filled[fsm.Budget](), filled[fsm.Approval](), filled[topology.Link]()
 	effect, link, destruction, receipt := filled[fsm.ClassEffect](), filled[fsm.Link](), filled[fsm.Destruction](), filled[fsm.Receipt]()
 	uses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
 	inUse := fsm.Uses{Limit: *limit, KnownSince: uses.KnownSince, Versions: []fsm.VersionUses{uses.Versions[0]}}
@@ -86,9 +87,11 @@ func conversions() map[string]conversion {
 				"Before":       internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
-		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) }, map[string][]string{"hsm_library": {"Library"}},
+		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) },
+			map[string][]string{"hsm_library": {"Library"}, "across_sites": {"Network"}, "links": {"Network"}},
 			map[string]string{"Keeps": "restart_keepers of the other nodes", "Alerts": "the status has those that the caller may see",
 				"Notices": "among the alerts of the status"}},
+		"node link": {path, func() proto.Message { return nodeLinkToPB(*path) }, nil, nil},
 		"node": {node, func() proto.Message { return nodeToPB(*node) }, map[string][]string{
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},
 			"capabilities": {"Device"}, "fingerprint": {"ID", "IdentityKey", "ExchangeKey"}, "invited_with": {"With"},

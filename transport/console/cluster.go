@@ -20,6 +20,7 @@ type clusterView struct {
 	*vaultpb.StatusReply
 	Serving     int
 	Datacenters []datacenter
+	Network     networkView
 	Warnings    []string
 	Notices     []string
 	Inbox       inbox
@@ -36,6 +37,12 @@ type clusterView struct {
 func (c clusterView) Calm() bool {
 	items := len(c.GetAlerts()) + len(c.Warnings) + c.Inbox.Count() + len(c.Ceremonies) + len(c.Flagged) + len(c.Lockdowns)
 	return items == 0 && c.Missing+c.KeysMissing == ""
+}
+
+// networkView has what the nodes report about the links between them; texts are empty where they report nothing.
+type networkView struct {
+	RoundTrips, Cut, Lease, Wait string
+	Routes                       []advice.Route
 }
 
 type datacenter struct {
@@ -62,6 +69,10 @@ func clusterPage(v *visit) error {
 	}
 	now := time.Now()
 	view := clusterView{StatusReply: s, Serving: serving(s), Datacenters: datacentersOf(s), Warnings: advice.Warnings(s, now), Backup: advice.BackupAge(s.GetNodes(), now)}
+	view.Network = networkView{
+		RoundTrips: advice.RoundTrips(s), Cut: advice.CutLinks(s), Lease: advice.LeaseLength(s), Wait: advice.RevocationWait(s),
+		Routes: advice.Routes(s),
+	}
 	view.Notices = append(advice.Notices(s), advice.NoticeLines(notices)...)
 	if s.GetLeaderless() != "" {
 		view.Missing = "there is no leader"
@@ -91,9 +102,12 @@ func datacentersOf(s *vaultpb.StatusReply) (all []datacenter) {
 	return all
 }
 
+// lookAheadTrips: lookAhead reads the leader's state up to five times, each with a round trip to the leader and one to a majority.
+const lookAheadTrips = 10
+
 // lookAhead finds the requests that wait, and the dates that the visitor may know.
 func (v *visit) lookAhead(view *clusterView) (err error) {
-	v, cancel := v.briefly()
+	v, cancel := v.limited(glance + lookAheadTrips*advice.LongestRoundTrip(view.StatusReply))
 	defer cancel()
 	if view.Inbox, err = v.inbox(false); err != nil {
 		return err

@@ -463,6 +463,21 @@ func TestACheckpointFromBeforeAMigrationIsNamed(t *testing.T) {
 	}
 }
 
+func TestTheNetworkAndSealModesAreShown(t *testing.T) {
+	c := transporttest.Start(t, "n1", "n2")
+	v, _, _ := locally(t, c, c.AdminCertificate)
+	v.says("Seal modeceremony", "!Serving lease")
+	c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		reply, err := handle(ctx, req)
+		if s, ok := reply.(*vaultpb.StatusReply); ok && err == nil {
+			s.LeaseLength, s.RevocationWait, s.Nodes[1].Datacenter = durationpb.New(10*time.Second), durationpb.New(12*time.Second), "dc2"
+			s.Nodes[0].Links = []*vaultpb.NodeLink{{To: "n2", RoundTrip: durationpb.New(80 * time.Millisecond), Distant: true, Silent: true}}
+		}
+		return reply, err
+	})
+	v.get("").says("Between dc1 and dc2: 80ms", "n1 to n2 (no relay)", "Serving lease10s", "They would wait 12s for a lost node")
+}
+
 func TestAnOlderNodeIsShownWithItsReleaseNumber(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	v, _, _ := locally(t, c, c.AdminCertificate)

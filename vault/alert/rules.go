@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // Severities: for a critical alert somebody is woken, and a warning can wait for the morning.
@@ -68,6 +69,10 @@ type Summary struct {
 	// Datacenters counts those with a member. NeedsOne is true if the loss of a single one would stop the cluster.
 	Datacenters int
 	NeedsOne    bool
+	// Network has a node's own view, or those of all nodes in a status. Labels has each member's datacenter.
+	Network      []topology.View
+	Labels       map[fsm.NodeID]string
+	FeatureLevel uint32
 }
 
 // Rule is a row of the table.
@@ -269,6 +274,17 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return count(f.MayDecrypt, "node may", "nodes may", "decrypt despite a restriction")
 		}},
+	{Name: "network-timers-short", Severity: Warning, hold: networkHold, calm: networkCalm,
+		Why: "after the loss of the leader, elections may never finish; remove the setting", Next: "conclave status", what: timersTooShort},
+	{Name: "lease-too-short", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
+		Why: "after the loss of the leader, the other sites stop using keys until they have elected another", Next: "conclave level raise",
+		what: leaseTooShort},
+	{Name: "datacenter-mislabelled", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
+		Why: "votes are spread by label, so the loss of one site may stop the cluster", Next: "conclave help alerts", what: mislabelled},
+	{Name: "link-relayed", Severity: Warning, hold: time.Minute, calm: networkCalm,
+		Why: "the link is slower, and depends on the relay", Next: "conclave status", what: relayed},
+	{Name: "network-timers-long", Severity: Notice, hold: time.Hour, calm: networkCalm,
+		Why: "failover and revocations take longer than necessary; remove the setting", Next: "conclave status", what: timersTooLong},
 	{Name: "node-restarted", Severity: Notice, Cluster: true,
 		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen",
 		read: readRestarts, what: restarted},

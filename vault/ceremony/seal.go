@@ -33,6 +33,8 @@ type Info struct {
 	Node      fsm.NodeID
 	Custodian fsm.CustodianName
 	Purpose   Purpose
+	// SealMode is the seal setting that the node has shown to the custodian who gives it a share; empty if it has shown none.
+	SealMode string
 }
 
 func (i Info) complete() bool {
@@ -48,8 +50,17 @@ func (i Info) complete() bool {
 }
 
 func (i Info) frame() frame {
-	return newFrame("conclave/v1/ceremony/hpke").text(string(i.Purpose)).text(i.ClusterID).text(string(i.Ceremony)).
+	f := newFrame("conclave/v1/ceremony/hpke").text(string(i.Purpose)).text(i.ClusterID).text(string(i.Ceremony)).
 		text(string(i.Node)).text(string(i.Custodian))
+	if i.SealMode != "" { // releases up to 0.3 have no such field
+		f = f.text(i.SealMode)
+	}
+	return f
+}
+
+// SealModeMessage is what a node signs with its identity key to state its seal setting; nonce is the custodian's.
+func SealModeMessage(clusterID string, nonce []byte, node fsm.NodeID, mode string) []byte {
+	return newFrame("conclave/v1/ceremony/seal-mode").text(clusterID).bytes(nonce).text(string(node)).text(mode)
 }
 
 const (

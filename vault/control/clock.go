@@ -19,11 +19,11 @@ const (
 	ClockTolerance = 5 * time.Second
 	// clockPeriod is how often a node compares its clock with the others'.
 	clockPeriod = 5 * time.Second
-	// clockWait bounds a comparison: a new leader's first write waits for it, and a dead node would make it wait for ever. It covers
-	// a round trip between far datacenters.
+	// clockWait bounds a comparison: a new leader's first write waits for it, and a dead node would make it wait for ever. The round
+	// trips are added to it.
 	clockWait = 300 * time.Millisecond
-	// clockGrace is how much longer it waits for the others when a majority has answered: a leader is new most often because a node
-	// died, and nobody should wait for that one.
+	// clockGrace is how much longer it waits for the others when a majority has answered and agrees: a leader is new most often
+	// because a node died, and nobody should wait for that one.
 	clockGrace = 20 * time.Millisecond
 )
 
@@ -160,7 +160,8 @@ func (t *Clock) Fit(ctx context.Context) error {
 	case c.leapt():
 		return fmt.Errorf("%w: the nodes' clocks are %s the time that the cluster has kept; set them, or, if they are right, say so with: conclave clock confirm", ErrClock, apart(c.leap))
 	case !c.sure:
-		return fmt.Errorf("%w: node %s could not compare its clock with a majority of the nodes' within %s; try again", ErrClock, t.plane.Node, clockWait)
+		return fmt.Errorf("%w: node %s could not compare its clock with a majority of the nodes' within %s; try again",
+			ErrClock, t.plane.Node, t.wait())
 	}
 	return nil
 }
@@ -204,9 +205,11 @@ func (t *Clock) readClock() clockReading {
 	return r
 }
 
+func (t *Clock) wait() time.Duration { return t.plane.Patience(clockWait, ConnectTrips) }
+
 // clockOffsets are how far the clocks of the nodes that answer in time are ahead of this one's, and how far the times are that they have kept.
 func (t *Clock) clockOffsets(ctx context.Context, nodes []fsm.Node) (offsets, kept []time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, clockWait)
+	ctx, cancel := context.WithTimeout(ctx, t.wait())
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
@@ -230,7 +233,10 @@ func (t *Clock) clockOffsets(ctx context.Context, nodes []fsm.Node) (offsets, ke
 		case <-late:
 			return offsets, kept
 		}
-		if late == nil && len(offsets) > len(nodes)/2 {
+		// While the answers disagree, those of distant nodes decide which clock is wrong.
+		if len(offsets) <= len(nodes)/2 || slices.Max(offsets)-slices.Min(offsets) > ClockTolerance {
+			late = nil
+		} else if late == nil {
 			late = time.After(clockGrace)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/replica"
+	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // Config is what a node is wired with: it is the Plane's, and the parts that stand on it read it there. Every field but Disk is needed.
@@ -33,6 +34,8 @@ type Config struct {
 	MayUse func(*fsm.State) error
 	// Local returns this node's state if a key may be shown from it, see guard.Local.
 	Local func(fsm.KeyName) (*fsm.State, bool)
+	// Network is what this node has measured; nil: nothing.
+	Network func() topology.View
 	// Disk is this node's; nil: nobody looks at it.
 	Disk *space.Disk
 	// Now is the wall clock, for stamps, the ends of tokens and certificates, and pauses.
@@ -60,6 +63,9 @@ type Plane struct {
 
 // New makes a plane and starts nothing.
 func New(cfg Config) *Plane {
+	if cfg.Network == nil {
+		cfg.Network = func() topology.View { return topology.View{} }
+	}
 	p := &Plane{
 		Config: cfg, handlers: map[string]handler{}, barriers: map[uint64]bool{},
 		work: make(chan func(context.Context), maxBackground), look: make(chan struct{}, 1),

@@ -9,6 +9,7 @@
 //	barrier.go   acknowledging restrictions
 //	clock.go     comparing the nodes' clocks, and stamping
 //	peers.go     what nodes ask of each other: each part registers its own questions
+//	patience.go  how waits grow with the round trips between the nodes
 //	errors.go    the errors that all parts share, and how they cross from node to node
 //
 // Invariants: the leader authorises each command before it is proposed, from a state that has all entries of earlier terms. A restriction is acknowledged

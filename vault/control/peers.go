@@ -153,9 +153,6 @@ func Ask[A any](ctx context.Context, p *Plane, to fsm.NodeID, kind string, quest
 	})
 }
 
-// AskTimeout bounds how long a status waits for one other node: a status must come quickly when something is wrong.
-const AskTimeout = 2 * time.Second
-
 // AskAll asks all nodes of a state at once, or those that vote while it knows none. So an answer must say itself whose it is.
 func AskAll[A any](ctx context.Context, p *Plane, s *fsm.State, query func(context.Context, fsm.Node) A) []A {
 	nodes := s.Nodes()
@@ -168,7 +165,7 @@ func AskAll[A any](ctx context.Context, p *Plane, s *fsm.State, query func(conte
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+			ctx, cancel := context.WithTimeout(ctx, p.AskTimeout())
 			defer cancel()
 			answers[i] = query(ctx, n)
 		})

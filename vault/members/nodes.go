@@ -153,7 +153,8 @@ func line(s string, limit int) string {
 	return s
 }
 
-// React tells the cluster when this node is called at other addresses than the state says, or has another HSM release. It never blocks.
+// React tells the cluster when this node has other addresses, another datacenter or another HSM release than the state says. It never
+// blocks.
 func (k *Keeper) React(s *fsm.State) {
 	if s.Cluster().GossipKnown != 0 && k.plane.Leads() {
 		k.plane.Once(&k.rekeying, k.replaceGossipKey)
@@ -163,8 +164,12 @@ func (k *Keeper) React(s *fsm.State) {
 		return
 	}
 	var changes []fsm.Command
-	if n.ClusterAddr != k.cfg.ClusterAddr || n.APIAddr != k.cfg.APIAddr {
-		changes = append(changes, fsm.MoveNode{Node: k.plane.Node, ClusterAddr: k.cfg.ClusterAddr, APIAddr: k.cfg.APIAddr})
+	move := fsm.MoveNode{Node: k.plane.Node, ClusterAddr: k.cfg.ClusterAddr, APIAddr: k.cfg.APIAddr}
+	if n.Datacenter != k.cfg.Datacenter && s.FeatureLevel() >= 3 {
+		move.Datacenter = k.cfg.Datacenter
+	}
+	if n.ClusterAddr != move.ClusterAddr || n.APIAddr != move.APIAddr || move.Datacenter != "" {
+		changes = append(changes, move)
 	}
 	if device := k.currentDevice(); !n.Device.Equal(device) {
 		changes = append(changes, fsm.DescribeDevice{Node: k.plane.Node, Device: device})

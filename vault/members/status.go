@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // Config of a Keeper. Every field is needed unless it says otherwise.
@@ -29,6 +30,8 @@ type Config struct {
 	Version string // of the program, for status
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
 	ClusterAddr, APIAddr string
+	// Datacenter is the setting, of which the state is told in the same way; empty: the state's label stays.
+	Datacenter string
 	// GossipAddr is where this node gossips, told to nodes that ask; empty: it does not.
 	GossipAddr string
 	// TangAddr is where this node serves Tang over plain HTTP, for status; empty: it does not.
@@ -112,6 +115,9 @@ type NodeStatus struct {
 	// RestartedAt and RestartKeepers are added by the node that was asked: when this one last got its restart key back, and who has it now.
 	RestartedAt    fsm.Time     `cbor:"-"`
 	RestartKeepers []fsm.NodeID `cbor:"-"`
+	// Seal and Network are empty for a node of release 0.3 or older.
+	Seal    seal.Mode     `cbor:"seal,omitempty"`
+	Network topology.View `cbor:"network"`
 	// Backup is nil where the node makes none.
 	Backup   *BackupStatus `cbor:"backup,omitempty"`
 	InRoster bool          `cbor:"-"` // by the state of the node that was asked
@@ -153,6 +159,9 @@ type Status struct {
 	UnsealedDatacenter string
 	// AdministratorsUntil is when the last administrator's certificate ends; zero if none is valid.
 	AdministratorsUntil fsm.Time
+	// Lease, Wait and LowWait are the worst in the nodes' views: the shortest lease, and the longest waits. Below feature level 3
+	// each node estimates them from its own setting.
+	Lease, Wait, LowWait time.Duration
 	// Alerts are those of all nodes that the caller may see.
 	Alerts []alert.Alert
 }
@@ -180,6 +189,12 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 	}
 	var disowned bool
 	st.Nodes, disowned = k.ask(ctx, s)
+	for _, n := range st.Nodes {
+		if lease := n.Network.Lease; lease != 0 {
+			st.Lease = min(cmp.Or(st.Lease, lease), lease)
+		}
+		st.Wait, st.LowWait = max(st.Wait, n.Network.Wait), max(st.LowWait, n.Network.LowWait)
+	}
 	st.Alerts = takeAlerts(st.Nodes, func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{}) == nil })
 	if policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) != nil {
 		hideDetails(st.Nodes)
@@ -345,6 +360,9 @@ func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disow
 		}
 		answer.ID, answer.Addr, answer.Datacenter, answer.HSM, answer.Library = n.ID, n.APIAddr, n.Datacenter, n.Device.HSM, n.Device.Library
 		answer.Standing, answer.InRoster, answer.Voter = standing(s.Standing(n), answer), control.Enrolled(s, roster, n.ID), slices.Contains(voters, n.ID)
+		if n.Witness { // it never has a master key
+			answer.Seal = ""
+		}
 		if n.Restart != nil {
 			answer.RestartedAt = n.Restart.At
 		}
@@ -424,7 +442,7 @@ func (k *Keeper) local() NodeStatus {
 		Lease:       k.plane.Lease().Valid(), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
 		DiskFree: disk.Free, DiskTotal: disk.Total, DiskFullIn: disk.FullIn, DiskTrouble: disk.Trouble(), UsageTrouble: k.cfg.UsageTrouble(),
 		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices,
-		TangAddr: k.cfg.TangAddr,
+		TangAddr: k.cfg.TangAddr, Seal: k.cfg.Seal.Mode(), Network: k.plane.Network(),
 	}
 }
 

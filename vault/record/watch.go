@@ -185,7 +185,7 @@ func (k *Keeper) watched(ctx context.Context, c policy.Principal, q WatchQuery, 
 		return WatchBatch{}, guard.ErrNoLease
 	}
 	if !k.plane.Serves(s) {
-		ctx, cancel := context.WithTimeout(ctx, control.AskTimeout)
+		ctx, cancel := context.WithTimeout(ctx, k.plane.AskTimeout())
 		defer cancel()
 		var err error
 		if s, err = k.plane.Current(ctx); err != nil {

@@ -68,7 +68,7 @@ func (k *dealer) receiveConsent(ctx context.Context, given Consent) (none struct
 		return none, err
 	}
 	report := fsm.RecordConsent{Ceremony: c.ID, Custodian: d.Custodian, Signature: given.RosterSignature, Boot: k.plane.Boot}
-	share, refused := openShare(k.token, k.plane.Node, s, m, roster, d)
+	share, refused := openShare(k.token, k.plane.Node, k.mode, s, m, roster, d)
 	if report.Refused = refused; refused != "" {
 		if k.verdicts.add(fsm.RecordShareVerdict{Ceremony: c.ID, Custodian: d.Custodian}) <= maxVerdicts {
 			_, err = k.plane.Report(ctx, report)

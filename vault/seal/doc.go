@@ -5,6 +5,7 @@
 // is a certificate, and stands with the others in package vault.
 //
 //	seal.go      may this process use its master; seal orders; a master that the token kept, or lost by itself
+//	mode.go      the setting seal, and shares that were given for another one
 //	genesis.go   the ceremony that makes the master, and the node that deals shares
 //	change.go    shares for other custodians, or of a new master; drills
 //	open.go      a master on its way into the token, and its report

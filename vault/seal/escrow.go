@@ -184,7 +184,7 @@ func (e *escrow) stillHeard(ctx context.Context, s *fsm.State, id fsm.RestartKey
 	if here, _ := e.hears(ctx, id); here {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, beatEvery)
+	ctx, cancel := context.WithTimeout(ctx, e.k.plane.Patience(beatEvery, control.ConnectTrips))
 	defer cancel()
 	return slices.Contains(control.AskAll(ctx, e.k.plane, s, func(ctx context.Context, n fsm.Node) bool {
 		if !keeps(s, n) {

@@ -28,6 +28,7 @@ const DefaultCeremony = time.Hour
 type dealer struct {
 	plane      *control.Plane
 	token      hsm.Token
+	mode       Mode
 	log        *slog.Logger
 	verdicts   verdicts
 	publishing atomic.Bool // a deal or an abort is on its way into the log

@@ -234,7 +234,8 @@ func (r *restarts) whileSame(file ceremony.RestartFile, do func()) {
 func (r *restarts) fetch(ctx context.Context, s *fsm.State, file ceremony.RestartFile) (got bool) {
 	hope, why := false, ""
 	for _, n := range keepers(s, r.k.plane.Node) {
-		asking, cancel := context.WithTimeout(ctx, control.AskTimeout+beatEvery)
+		// The keeper reads the leader's state, asks the other keepers, and commits an entry before it answers.
+		asking, cancel := context.WithTimeout(ctx, r.k.plane.AskTimeout()+r.k.plane.Patience(beatEvery, 2+control.ConnectTrips+2))
 		answer, err := control.Ask[returned](asking, r.k.plane, n.ID, kindReturn, askedBack{Made: file.Made, Boot: r.k.cfg.Boot})
 		cancel()
 		var key ceremony.RestartKey
@@ -310,17 +311,23 @@ func (r *restarts) beat(ctx context.Context, last bool) {
 	if said.Key.Void(s) != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, beatEvery)
-	defer cancel()
+	// Each call has beatEvery, which is more than a round trip through a relay. A longer wait for a dead keeper would delay the next
+	// heartbeat, and the other keepers would take that for silence.
+	tell := func(to fsm.NodeID, h heartbeat) (wants bool) {
+		ctx, cancel := context.WithTimeout(ctx, beatEvery)
+		defer cancel()
+		wants, _ = control.Ask[bool](ctx, r.k.plane, to, kindBeat, h) // a node that does not answer is told again
+		return wants
+	}
 	var all sync.WaitGroup
 	for _, n := range keepers(s, r.k.plane.Node) {
 		all.Go(func() {
-			if wants, _ := control.Ask[bool](ctx, r.k.plane, n.ID, kindBeat, said); !wants { // who does not answer is told again
+			if !tell(n.ID, said) {
 				return
 			}
 			with := said
 			r.whileSame(*file, func() { with.Sealed, _ = key.SealTo(s.ClusterID(), n) })
-			_, _ = control.Ask[bool](ctx, r.k.plane, n.ID, kindBeat, with)
+			tell(n.ID, with)
 		})
 	}
 	all.Wait()

@@ -1,6 +1,7 @@
 package seal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,16 +16,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
-)
-
-// Mode says what a node needs after a restart: the setting seal.
-type Mode string
-
-// The modes.
-const (
-	Ceremony   Mode = "ceremony"   // custodians
-	Peers      Mode = "peers"      // another unsealed node, which has its restart key
-	Persistent Mode = "persistent" // its PIN: the token keeps the master
 )
 
 // Config of a Keeper. Every field is needed unless it says otherwise.
@@ -70,8 +61,9 @@ type Keeper struct {
 
 // New makes a keeper and starts nothing.
 func New(cfg Config) *Keeper {
+	cfg.Mode = cmp.Or(cfg.Mode, Ceremony)
 	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, unsealing: semaphore.NewWeighted(1)}
-	k.dealer = dealer{plane: k.plane, token: cfg.Token, log: k.log, dealing: map[fsm.CeremonyID]*dealing{}}
+	k.dealer = dealer{plane: k.plane, token: cfg.Token, mode: cfg.Mode, log: k.log, dealing: map[fsm.CeremonyID]*dealing{}}
 	k.rotation.k, k.restarts.k, k.escrow.k = k, k, k
 	k.restarts.look, k.escrow.keys = make(chan struct{}, 1), map[fsm.NodeID]*kept{}
 	control.Handle(k.plane, kindConsent, k.dealer.receiveConsent)

@@ -89,7 +89,7 @@ func (k *Keeper) SubmitShare(ctx context.Context, c policy.Principal, id fsm.Cer
 		wg.Go(func() { verdicts[i] = k.relay(ctx, s, m, roster, part.Node, d) })
 	}
 	wg.Wait()
-	k.AwaitAuthority(ctx, firstAuthorityWait)
+	k.AwaitAuthority(ctx, k.plane.Patience(firstAuthorityWait, 4))
 	return verdicts, nil
 }
 
@@ -169,7 +169,7 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 	if open, _ := s.Ceremonies().Open(fsm.PurposeUnseal); open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
 		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: conclave ceremony unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
 	}
-	share, reason := openShare(k.cfg.Token, k.plane.Node, s, m, roster, d)
+	share, reason := openShare(k.cfg.Token, k.plane.Node, k.cfg.Mode, s, m, roster, d)
 	if reason != "" {
 		err := k.recordVerdict(ctx, fsm.RecordShareVerdict{Ceremony: d.Ceremony, Custodian: d.Custodian, Node: k.plane.Node, Reason: reason})
 		return verdict, errors.Join(fmt.Errorf("%w: the share of custodian %s on node %s: %s", control.ErrShare, d.Custodian, k.plane.Node, reason), err)
@@ -248,12 +248,14 @@ func (d deliveredShare) signed(roster fsm.Roster) error {
 }
 
 // openShare opens and verifies this node's part. The reason is for the log.
-func openShare(token hsm.Token, node fsm.NodeID, s *fsm.State, m fsm.Master, roster fsm.Roster, d deliveredShare) (ceremony.Share, string) {
+func openShare(
+	token hsm.Token, node fsm.NodeID, mode Mode, s *fsm.State, m fsm.Master, roster fsm.Roster, d deliveredShare,
+) (ceremony.Share, string) {
 	own := slices.IndexFunc(d.Bundle, func(n ceremony.NodeShare) bool { return n.Node == node })
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: d.Ceremony, Node: node, Custodian: d.Custodian, Purpose: ceremony.PurposeShare}
-	clear1, err := ceremony.OpenAtNode(token.Exchange(), info, d.Bundle[own].Sealed)
-	if err != nil {
-		return ceremony.Share{}, "it does not open here"
+	clear1, reason := openSealed(token.Exchange(), info, d.Bundle[own].Sealed, mode)
+	if reason != "" {
+		return ceremony.Share{}, reason
 	}
 	defer clear(clear1)
 	share, err := ceremony.DecodeShare(clear1)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -27,9 +28,14 @@ type SignedView struct {
 	View      fsm.View `cbor:"view"`
 	Signature []byte   `cbor:"signature"`
 	Error     string   `cbor:"-"`
+	// Mode has a signature of its own, because custodians' programs up to 0.3 verify the view without it.
+	Mode          Mode   `cbor:"mode,omitempty"`
+	ModeSignature []byte `cbor:"mode_signature,omitempty"`
+	// Enrolled: the node is in the roster. Of other nodes only the mode counts, for custodians who are about to admit them.
+	Enrolled bool `cbor:"-"`
 }
 
-// Views asks every node of the roster that is a member for its signed view. This node is believed nothing by that: who asks checks the signatures.
+// Views asks every member that may hold a share for its signed view. The caller need not trust this node, and checks the signatures.
 func (k *Keeper) Views(ctx context.Context, c policy.Principal, nonce []byte) (views []SignedView, index uint64, err error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ReadCeremonies, fsm.Resource{})
 	if err != nil {
@@ -40,13 +46,14 @@ func (k *Keeper) Views(ctx context.Context, c policy.Principal, nonce []byte) (v
 	}
 	roster, _ := s.Roster()
 	answers := control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) *SignedView {
-		if !control.Enrolled(s, roster, n.ID) {
+		if n.Witness || n.RemovedAt != 0 {
 			return nil
 		}
 		v, err := control.Ask[SignedView](ctx, k.plane, n.ID, kindView, viewQuery{nonce})
 		if err != nil {
 			v = SignedView{View: fsm.View{Node: n.ID}, Error: err.Error()}
 		}
+		v.Enrolled = control.Enrolled(s, roster, n.ID)
 		return &v
 	})
 	for _, v := range answers {
@@ -66,11 +73,17 @@ func (k *Keeper) signView(ctx context.Context, q viewQuery) (SignedView, error) 
 	if len(q.Nonce) != viewNonceSize {
 		return SignedView{}, fmt.Errorf("%w: a nonce of %d bytes, %d are needed", control.ErrInvalid, len(q.Nonce), viewNonceSize)
 	}
-	v := s.View(k.plane.Node)
-	digest := sha256.Sum256(fsm.ViewMessage(s.ClusterID(), q.Nonce, v))
-	signature, err := k.cfg.Token.Identity().Sign(rand.Reader, digest[:], crypto.SHA256)
-	if err != nil {
+	v := SignedView{View: s.View(k.plane.Node), Mode: k.cfg.Mode}
+	if v.Signature, err = k.sign(fsm.ViewMessage(s.ClusterID(), q.Nonce, v.View)); err != nil {
 		return SignedView{}, fmt.Errorf("signing the view of the members: %w", err)
 	}
-	return SignedView{View: v, Signature: signature}, nil
+	if v.ModeSignature, err = k.sign(ceremony.SealModeMessage(s.ClusterID(), q.Nonce, k.plane.Node, string(v.Mode))); err != nil {
+		return SignedView{}, fmt.Errorf("signing the seal mode: %w", err)
+	}
+	return v, nil
+}
+
+func (k *Keeper) sign(message []byte) ([]byte, error) {
+	digest := sha256.Sum256(message)
+	return k.cfg.Token.Identity().Sign(rand.Reader, digest[:], crypto.SHA256)
 }

@@ -247,6 +247,7 @@ func (e *Env) DialAs(_ context.Context, custodian string, key crypto.Signer, fol
 	if err != nil {
 		return nil, BadArgument("the CA certificate of the cluster: "+err.Error(), "export CONCLAVE_CACERT=FILE   (or --cacert)")
 	}
+	cfg.AttemptTimeout = custodianAttempt
 	// Whoever unseals a cluster that was off for years finds certificates that ended long ago, and no node can renew one before.
 	cfg.Verify = func(chain []*x509.Certificate) error {
 		if follows(cluster) {
@@ -463,3 +464,7 @@ func unknown(root *cobra.Command, word string) error {
 	}
 	return BadArgument(fmt.Sprintf("unknown command %q", word), strings.Join(meant, ", "))
 }
+
+// custodianAttempt is how long a custodian waits for one node. Delivering a share takes over a dozen round trips between the nodes,
+// which across sites is more than client.DefaultAttemptTimeout.
+const custodianAttempt = 15 * time.Second

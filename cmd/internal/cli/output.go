@@ -90,6 +90,7 @@ func brief(answer any, o Object) Object {
 			hidden[name] = true
 		}
 		o = o.With("release", advice.Releases(answer.GetNodes())) // a column would make the table wider than a terminal
+		o = withNetwork(o.With("seal", advice.SealModes(answer.GetNodes())), answer)
 	case *vaultpb.ImportKeyReply: // it is in the file, or follows
 		hidden = map[string]bool{"public_key": true}
 	}
@@ -111,6 +112,17 @@ func brief(answer any, o Object) Object {
 		text := Look{Wide: true}.Cell(m.Value)
 		return hidden[m.Name] || text == Empty || listed && (value == "" || value == text)
 	})
+}
+
+// withNetwork adds to a status what the nodes report about the network, in words.
+func withNetwork(o Object, s *vaultpb.StatusReply) Object {
+	var routes []any // any: the element type of a list in an Object
+	for _, r := range advice.Routes(s) {
+		routes = append(routes, Object{{"between", r.From}, {"and", r.To}, {"round_trip", r.RoundTrip}})
+	}
+	return o.Without("lease_length", "revocation_wait", "revocation_wait_low").
+		With("round_trips", advice.RoundTrips(s)).With("cut_links", advice.CutLinks(s)).
+		With("lease_length", advice.LeaseLength(s)).With("revocation_wait", advice.RevocationWait(s)).With("routes", routes)
 }
 
 // inForce says which nodes a restriction still waits for; nil if it is in force everywhere.

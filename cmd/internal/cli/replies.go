@@ -32,7 +32,7 @@ var statusTable = Layout{
 	[]Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied"), protectionColumn},
 	append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
 		Column{"DIGEST", func(o Object) any { digest := TextOf(o.Get("digest")); return digest[:min(len(digest), digestShown)] }},
-		As("at", "digest_index"), releaseColumn, protectionColumn, At("hsm"), At("hsm_library"), At("error")),
+		As("at", "digest_index"), releaseColumn, At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
 
 // KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.

@@ -21,6 +21,7 @@ import (
 type attendance struct {
 	dir      string
 	words    string
+	script   bool // see Options
 	declared declarationFlags
 	phrase   passphraseFlags
 }
@@ -49,6 +50,7 @@ func attendCommand(env Env) *cobra.Command {
 				return err
 			}
 			defer h.Wipe()
+			a.script = !interactive(cmd)
 			return a.takePart(cmd.Context(), env, v, h)
 		},
 	}
@@ -116,7 +118,7 @@ func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitatio
 	}
 	ctx, cancel := context.WithTimeout(ctx, unsealTime)
 	defer cancel()
-	report, err := Unseal(ctx, api, holders, Options{Confirm: confirm(env)}, say)
+	report, err := Unseal(ctx, api, holders, Options{Confirm: confirm(env), Script: a.script}, say)
 	if err == nil {
 		err = report.leftOut(nil)
 	}

@@ -211,6 +211,8 @@ func unsealCommand(env Env) *cobra.Command {
 			"shares as the threshold.\n\n" +
 			"Before the share is sent, more than half of the roster's nodes must confirm who belongs to the cluster now, so that no old or " +
 			"stolen machine gets it. If fewer answer, you are asked whether the others are really down.\n\n" +
+			"The command shows each node's seal mode first. At a terminal, it asks before it gives a share to a node with seal: " +
+			"persistent, which stores the master key. With --batch or a passphrase flag, it only warns.\n\n" +
 			"Exit code 6: a node got no share, because it does not answer or is not in the roster; the message says what to do. Nodes that " +
 			"you name with --without do not count.",
 		Args: cobra.NoArgs,
@@ -234,7 +236,10 @@ func unsealCommand(env Env) *cobra.Command {
 				defer cancel()
 			}
 			explainSilence(ctx, conn, progress(env))
-			report, err := Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, f.options(env), progress(env))
+			o := f.options(env)
+			// A caller who supplies the passphrase expects no prompt, even at a terminal.
+			o.Script = !interactive(cmd) || f.phrase.file != "" || f.phrase.fd != noDescriptor
+			report, err := Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, o, progress(env))
 			if report == nil || len(report.Nodes) == 0 {
 				return err
 			}

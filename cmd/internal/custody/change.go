@@ -299,7 +299,7 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 		return slices.Contains(each(before.Custodians, ceremony.EncodePublic), ceremony.EncodePublic(c))
 	})
 	if f.o.Roster != "" || f.o.Script && f.change.Reason != "" && len(f.givers) > 0 || !slices.ContainsFunc(holders, func(h *Holder) bool { return !agreed(h, next) }) {
-		f.say.lines(describeChange(f.before.chain, f.first, "\n"+introduce(come)) + "\n")
+		f.say.lines(describeChange(f.before, f.first, "\n"+introduce(come)) + "\n")
 		return nil
 	}
 	ask := "Everybody who takes part, and above all each owner of a new card, must read you the same words, in person or by telephone. Is this what was agreed, and did all read the same words?"
@@ -307,7 +307,7 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 		ask = "Call the others now. Each runs this command with --identity alone, and must read you the same words. Is this what was agreed, and did all read the same words?"
 	}
 	question, err := f.fitted(ctx, func(people string) string {
-		return "Nothing is signed yet.\n\n" + describeChange(f.before.chain, f.first, people) + "\n\n" + ask
+		return "Nothing is signed yet.\n\n" + describeChange(f.before, f.first, people) + "\n\n" + ask
 	}, come)
 	if err == nil {
 		err = f.asks(ctx, question, f.still)
@@ -320,11 +320,12 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 }
 
 // describeChange says what custodians agree to: all of it, in few lines.
-func describeChange(chain []fsm.Roster, c fsm.Ceremony, come string) string {
-	before, next := chain[len(chain)-1], c.Roster
+func describeChange(s *standing, c fsm.Ceremony, come string) string {
+	before, next := s.current(), c.Roster
 	var b strings.Builder
 	if c.Purpose == fsm.PurposeRotation {
 		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, nodeNames(next))
+		b.WriteString(s.modes.warning(next.Nodes))
 	} else {
 		b.WriteString("  New shares of the same master.\n")
 	}
@@ -339,7 +340,7 @@ func describeChange(chain []fsm.Roster, c fsm.Ceremony, come string) string {
 	if int(next.Threshold) == len(next.Custodians) {
 		b.WriteString("  Warning: one lost identity file then loses every key permanently.\n")
 	}
-	if out := outside(chain, next); out != "" {
+	if out := outside(s.chain, next); out != "" {
 		fmt.Fprintf(&b, "  Warning: %s\n", out)
 	}
 	return b.String() + "  Words:" + wordsOf(next)

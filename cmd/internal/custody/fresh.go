@@ -66,6 +66,7 @@ func (s *standing) hear(ctx context.Context, t talk) (silent []silence, err erro
 	if err != nil {
 		return nil, fmt.Errorf("asking the nodes who belongs to the cluster: %w", err)
 	}
+	s.modes = sealModes{clusterID: s.clusterID(), nonce: nonce, stated: reply.GetSealModes()}
 	for _, n := range s.current().Nodes {
 		v, err := viewBy(n, s.clusterID(), nonce, reply.GetViews())
 		if err != nil {

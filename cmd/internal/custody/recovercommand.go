@@ -38,7 +38,7 @@ func recoverCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Options = Options{Confirm: confirm(env), Keys: keys}
+			r.Options = Options{Confirm: confirm(env), Keys: keys, Script: !interactive(cmd)}
 			h, err := identity.Open(env)
 			if err != nil {
 				return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -38,7 +39,7 @@ func Roster(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 			return nil, err
 		}
 	}
-	f := rosterFlow{talk: t, next: next, former: s.current()}
+	f := rosterFlow{talk: t, next: next, former: s.current(), modes: s.modes}
 	open, err := f.agree(ctx, admitted)
 	if err != nil {
 		return nil, err
@@ -114,6 +115,7 @@ func nextRoster(t talk, s standing, change RosterChange) (next fsm.Roster, admit
 type rosterFlow struct {
 	talk
 	next, former fsm.Roster
+	modes        sealModes
 }
 
 func (f rosterFlow) matter() matter {
@@ -134,6 +136,11 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 	about := fmt.Sprintf("You sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them open the cluster\n\n", f.next.Version, nodeNames(f.next), custodianNames(f.next), f.next.Threshold)
 	if within := f.next.RestartWithin(); within != f.former.RestartWithin() {
 		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", never(within), never(f.former.RestartWithin()))
+	}
+	if warning := f.modes.warning(admitted); warning != "" && len(f.o.Keys) > 0 { // no question will show it
+		f.say.lines(strings.TrimSpace(warning))
+	} else if warning != "" {
+		about += warning + "\n"
 	}
 	for _, n := range admitted {
 		if err := f.compared(ctx, nodeQuestion{n, about, still}); err != nil {
@@ -250,6 +257,7 @@ type standing struct {
 	master  *vaultpb.Master
 	views   []fsm.View   // signed by nodes of the roster in force
 	without []fsm.NodeID // those of it that are known to be down
+	modes   sealModes
 }
 
 func (s standing) current() fsm.Roster { return s.chain[len(s.chain)-1] }

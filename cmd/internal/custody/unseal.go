@@ -112,6 +112,9 @@ func Unseal(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		return u.report, fmt.Errorf("%w: no node of roster version %d is a member any more; add the current nodes first (conclave "+
 			"ceremony roster --admit NODE --identity FILE)", ErrCeremony, s.current().Version)
 	}
+	if err := t.acceptSealModes(ctx, s.modes, u.recipients); err != nil {
+		return nil, err
+	}
 	var failed []error
 	for _, h := range holders {
 		if err := u.give(ctx, h); err != nil {
@@ -226,7 +229,7 @@ func (s standing) bundle(h *Holder, id fsm.CeremonyID, share ceremony.Share, to 
 	var bundle []ceremony.NodeShare
 	for _, n := range to {
 		sealed, err := ceremony.SealToNode(n.ExchangeKey, ceremony.Info{
-			ClusterID: s.clusterID(), Ceremony: id, Node: n.ID, Custodian: h.Name(), Purpose: ceremony.PurposeShare,
+			ClusterID: s.clusterID(), Ceremony: id, Node: n.ID, Custodian: h.Name(), Purpose: ceremony.PurposeShare, SealMode: s.modes.of(n),
 		}, encoded)
 		if err != nil {
 			return nil, err

@@ -246,7 +246,7 @@ func (c *checkup) reach(ctx context.Context) []Result {
 	if c.unusable {
 		return []Result{absent(name, "the client credentials cannot be used")}
 	}
-	status, err := c.status(ctx, c.caller.Addresses)
+	status, err := c.status(ctx, c.caller.Addresses, c.patience)
 	if kind.Of(err) == kind.Uninitialised { // the first node has not led yet, or this node has not heard of it
 		return []Result{warn(name, err.Error(), "start the cluster's first node, and wait until its log says that it is the leader")}
 	}
@@ -255,16 +255,17 @@ func (c *checkup) reach(ctx context.Context) []Result {
 			"start the nodes, and correct the client checks above: no address of CONCLAVE_ADDR answers this caller; on a node's machine, "+
 				"conclave health --config FILE shows which nodes are missing")}
 	}
-	results := []Result{c.overview(name, status), datacenters(status), anchors(status)}
+	results := []Result{c.overview(name, status), datacenters(status), network(status), anchors(status)}
 	results = append(results, c.each(ctx, status)...)
 	return append(results, versions(status), absent("cluster clock",
 		"not checked: the API does not report the clocks of nodes; check time synchronisation on each"))
 }
 
-func (c *checkup) status(ctx context.Context, addresses []string) (*vaultpb.StatusReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience)
+// status gives each node the whole patience, because a status itself waits for distant or silent nodes. It outlasts one silent address.
+func (c *checkup) status(ctx context.Context, addresses []string, patience time.Duration) (*vaultpb.StatusReply, error) {
+	cfg := client.Config{Addresses: addresses, Timeout: patience * time.Duration(min(max(len(addresses), 1), 2)), AttemptTimeout: patience}
+	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
-	cfg := client.Config{Addresses: addresses, Timeout: c.patience, AttemptTimeout: c.patience / time.Duration(min(max(len(addresses), 1), 3))}
 	cfg.KeyPassphraseFile = c.caller.Passphrase
 	if err := cfg.LoadFiles(c.caller.CA, c.caller.Cert, c.caller.Key); err != nil {
 		return nil, err
@@ -318,6 +319,26 @@ func datacenters(s *vaultpb.StatusReply) Result {
 	return good(name, "the cluster survives the loss of any one")
 }
 
+// network shows the links between the nodes, and whether the settings fit them.
+func network(s *vaultpb.StatusReply) Result {
+	const name = "network"
+	if advice.RoundTrips(s) == "" {
+		return absent(name, "no node reports a round trip")
+	}
+	found := "round trips " + advice.RoundTrips(s)
+	for _, r := range advice.Routes(s) {
+		found += quote.Line(fmt.Sprintf(", %s to %s %s", r.From, r.To, r.RoundTrip))
+	}
+	found += fmt.Sprintf("; lease %s; a revocation waits %s", advice.LeaseLength(s), advice.RevocationWait(s))
+	if cut := advice.CutLinks(s); cut != "" {
+		found += "; cut: " + quote.Line(cut)
+	}
+	if warnings := advice.NetworkWarnings(s); len(warnings) > 0 {
+		return warn(name, found, strings.Join(warnings, "; "))
+	}
+	return good(name, "%s", found)
+}
+
 // anchors has a line of its own, so that no other trouble of a node hides it.
 func anchors(s *vaultpb.StatusReply) Result {
 	const name = "anchors"
@@ -343,11 +364,13 @@ func or(text, otherwise string) string {
 // each calls every node's own address, as clients of this host would.
 func (c *checkup) each(ctx context.Context, s *vaultpb.StatusReply) []Result {
 	results := make([]Result, len(s.GetNodes()))
+	// The doctor connects to the node, and the node to the others. A node that reports nonsense must not make it wait for long.
+	patience := c.patience + 6*min(advice.LongestRoundTrip(s), time.Second)
 	var calls errgroup.Group
 	calls.SetLimit(callsAtOnce)
 	for i, n := range s.GetNodes() {
 		calls.Go(func() error {
-			results[i] = c.one(ctx, n)
+			results[i] = c.one(ctx, n, patience)
 			return nil
 		})
 	}
@@ -358,7 +381,7 @@ func (c *checkup) each(ctx context.Context, s *vaultpb.StatusReply) []Result {
 // witness: it has no key to use, no certificate for clients, and nothing to say to them.
 func witness(n *vaultpb.NodeStatus) bool { return n.GetStanding() == fsm.StandingWitness.String() }
 
-func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus) Result {
+func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus, patience time.Duration) Result {
 	name := "node " + n.GetId()
 	if witness(n) {
 		return absent(name, "the witness serves no client; on its machine: conclave health --config FILE")
@@ -366,7 +389,7 @@ func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus) Result {
 	if n.GetAddr() == "" {
 		return warn(name, "the cluster does not know its address: "+or(n.GetError(), "it does not answer"), "start it, and look into its log")
 	}
-	reply, err := c.status(ctx, []string{n.GetAddr()})
+	reply, err := c.status(ctx, []string{n.GetAddr()}, patience)
 	if err != nil {
 		return warn(name, err.Error(), "start it, and see that this host reaches "+n.GetAddr())
 	}

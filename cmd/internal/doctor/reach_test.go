@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -74,6 +75,15 @@ func TestReach(t *testing.T) {
 		s.Nodes[0].AnchorTrouble, s.Nodes[0].Addr = "its usage log was behind its anchor", ""
 	})
 	is(t, find("anchors"), Warn, "node n1: its usage log was behind", "node n2: its usage log is behind", "conclave help audit")
+	is(t, find("network"), NotApplicable)
+	far := func(s *vaultpb.StatusReply) {
+		s.LeaseLength, s.RevocationWait = durationpb.New(10*time.Second), durationpb.New(12*time.Second)
+		s.Nodes[0].Links = []*vaultpb.NodeLink{{To: "n2", RoundTrip: durationpb.New(80 * time.Millisecond), Steady: true, Distant: true}}
+	}
+	altered(far)
+	is(t, find("network"), Warn, "the same datacenter label: dc1")
+	altered(func(s *vaultpb.StatusReply) { far(s); s.Nodes[1].Datacenter = "dc2" })
+	is(t, find("network"), OK, "dc1 to dc2 80ms; lease 10s; a revocation waits 12s")
 	n1.Intercept(nil)
 	is(t, find("anchors"), OK)
 	n2.Stop()

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/feed"
+	"github.com/conclave-vault/conclave/vault/topology"
 	"github.com/conclave-vault/conclave/vault/usage"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -55,8 +56,10 @@ func (n *node) facts() alert.Facts {
 	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && !plane.Lease().Valid()
 	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
 	f.ConsensusTrouble, f.MayDecrypt, f.BackedUp = plane.Proposer.Trouble() != nil, len(control.Holding(s)), n.hasBackedUp()
+	f.Network, f.FeatureLevel, f.Labels = []topology.View{plane.Network()}, s.FeatureLevel(), map[fsm.NodeID]string{}
 	roster, _ := s.Roster()
 	for _, m := range s.Nodes() {
+		f.Labels[m.ID] = m.Datacenter
 		if m.RemovedAt == 0 && !m.Witness && !control.Enrolled(s, roster, m.ID) {
 			f.Unenrolled++
 		}

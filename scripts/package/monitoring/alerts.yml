@@ -404,6 +404,41 @@ groups:
           summary: "restriction-unheard: a restricted key may still decrypt there."
           description: "Run conclave help classes."
 
+      - alert: ConclaveNetworkTimersShort
+        expr: conclave_alert{name="network-timers-short"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "network-timers-short: after the loss of the leader, elections may never finish; remove the setting."
+          description: "Run conclave status."
+
+      - alert: ConclaveLeaseTooShort
+        expr: max by (job) (conclave_alert{name="lease-too-short"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "lease-too-short: after the loss of the leader, the other sites stop using keys until they have elected another."
+          description: "Run conclave level raise."
+
+      - alert: ConclaveDatacenterMislabelled
+        expr: max by (job) (conclave_alert{name="datacenter-mislabelled"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "datacenter-mislabelled: votes are spread by label, so the loss of one site may stop the cluster."
+          description: "Run conclave help alerts."
+
+      - alert: ConclaveLinkRelayed
+        expr: conclave_alert{name="link-relayed"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "link-relayed: the link is slower, and depends on the relay."
+          description: "Run conclave status."
+
+      - alert: ConclaveNetworkTimersLong
+        expr: conclave_alert{name="network-timers-long"} == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "network-timers-long: failover and revocations take longer than necessary; remove the setting."
+          description: "Run conclave status."
+
       - alert: ConclaveMasterMissing
         expr: max by (job) (conclave_alert{name="master-missing"}) == 1
         labels: {severity: notice}

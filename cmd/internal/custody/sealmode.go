@@ -1,0 +1,79 @@
+package custody
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// persistent is the seal mode in which a node stores the master key.
+const persistent = "persistent"
+
+// sealModes are the nodes' answers to one nonce. They are verified when they are read, because a node that is being admitted has
+// other keys than the roster.
+type sealModes struct {
+	clusterID string
+	nonce     []byte
+	stated    []*vaultpb.SealMode
+}
+
+// of returns the mode that a node has signed, or "" if there is none: the node is down, it or the called node is of an older release,
+// or somebody has removed or changed its answer.
+func (m sealModes) of(n fsm.RosterNode) string {
+	for _, s := range m.stated {
+		if s.GetNode() == string(n.ID) && n.Verifies(ceremony.SealModeMessage(m.clusterID, m.nonce, n.ID, s.GetMode()), s.GetSignature()) {
+			return s.GetMode()
+		}
+	}
+	return ""
+}
+
+// named lists those of the nodes that have a mode.
+func (m sealModes) named(nodes []fsm.RosterNode, mode string) string {
+	return nodeNames(fsm.Roster{Nodes: slices.DeleteFunc(slices.Clone(nodes), func(n fsm.RosterNode) bool { return m.of(n) != mode })})
+}
+
+// describe lists the nodes by mode: "peers (n1, n2), not reported (n3)".
+func (m sealModes) describe(nodes []fsm.RosterNode) string {
+	modes := each(nodes, m.of)
+	slices.Sort(modes)
+	return strings.Join(each(slices.Compact(modes), func(mode string) string {
+		if mode == "" {
+			return fmt.Sprintf("not reported, so possibly persistent (%s)", m.named(nodes, mode))
+		}
+		return fmt.Sprintf("%s (%s)", quote.Line(mode), m.named(nodes, mode))
+	}), ", ")
+}
+
+// warning is a line for a question about nodes that are to get the master key; empty if none of them stores it.
+func (m sealModes) warning(nodes []fsm.RosterNode) string {
+	if storing := m.named(nodes, persistent); storing != "" {
+		return fmt.Sprintf("  Warning: seal: persistent stores the master key on %s.\n", storing)
+	}
+	return ""
+}
+
+// acceptSealModes shows the modes of the nodes that are about to get a share, and asks before a node stores the master key. Without
+// a person to ask it only warns, because scripts unsealed such nodes before there was a question.
+func (t talk) acceptSealModes(ctx context.Context, modes sealModes, nodes []fsm.RosterNode) error {
+	t.say.sayf("seal mode: %s", modes.describe(nodes))
+	storing := modes.named(nodes, persistent)
+	if storing == "" {
+		return nil
+	}
+	t.say.sayf("Warning: seal: persistent stores the master key on %s. Such a node needs no custodians after a restart, and anyone who "+
+		"has its token and PIN has the master key.", storing)
+	if t.o.Script || t.o.Confirm == nil {
+		return nil
+	}
+	if err := t.o.ask(ctx, fmt.Sprintf("Have the custodians agreed to store the master key on %s?", storing)); err != nil {
+		return fmt.Errorf("no share was given: %w", err)
+	}
+	return nil
+}
