@@ -18,8 +18,8 @@ type failover struct {
 	node     *Node
 	start    chan<- raft.RPC // raft's requests
 	leader   NodeID          // the last one that this node followed
+	term     uint64          // in which it did; 0 once this node has tried to end that term
 	prepared bool            // for the present silence
-	tried    uint64          // the last term that this node tried to end
 }
 
 func (f *failover) loop(ctx context.Context) error {
@@ -32,8 +32,8 @@ func (f *failover) loop(ctx context.Context) error {
 		case !f.prepared:
 			f.prepared = true
 			f.prepare(ctx, &preparing)
-		case quiet > silence && f.tried < n.Term() && f.chosen(silence):
-			f.tried = n.Term()
+		case quiet > silence && f.term == n.Term() && f.chosen(silence):
+			f.term = 0
 			n.log.Warn("no member reaches the leader, and this node stands for election", "leader", string(f.leader), "silent_for", quiet)
 			select {
 			case f.start <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
@@ -47,8 +47,9 @@ func (f *failover) loop(ctx context.Context) error {
 // quiet is for how long nothing has come from the leader's machine; 0 if there is no leader to replace.
 func (f *failover) quiet() time.Duration {
 	n := f.node
+	term := n.Term() // before the leader, so that it is never later than that leader's
 	if leader, known := n.Leader(); known {
-		f.leader = leader
+		f.leader, f.term = leader, term
 	}
 	r, err := n.running()
 	link := n.links.peer(f.leader)

@@ -185,9 +185,11 @@ func TestTheLeadersSiteIsLost(t *testing.T) {
 				for i := range c.lost {
 					w.net.Isolate(string(nth(i)), w.others(nth(i))...)
 				}
-				lost := time.Now()
+				lost, term := time.Now(), w.nodes["n1"].Term()
 				w.write(left[len(left)-1], "set survivors", 5*time.Second)
-				t.Log("the first write took", time.Since(lost))
+				if now := w.nodes[left[0]].Term(); now != term+1 {
+					t.Errorf("the term went from %d to %d", term, now)
+				}
 				w.restrict(20*time.Second-time.Since(lost), left...)
 				if w.nodes["n1"].Leases.Current().Valid() {
 					t.Error("the restriction is acknowledged, and the lost leader still has a lease")
