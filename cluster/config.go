@@ -70,7 +70,7 @@ const (
 	// MaxMessageBytes bounds the payload of a call: the largest is a page of the catalog, and without a bound one peer could take
 	// all memory.
 	MaxMessageBytes = 8 << 20
-	// MaxEntryBytes bounds the data of a log entry: 64 of them travel at once. The state machine's own limit is below it.
+	// MaxEntryBytes bounds the data of a log entry. The state machine's own limit is below it.
 	MaxEntryBytes = 2 << 20
 	// MaxJoinBytes bounds a join request and its reply: certificates and sealed secrets, from somebody unauthenticated.
 	MaxJoinBytes = 256 << 10

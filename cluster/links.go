@@ -149,6 +149,20 @@ func (l *links) peer(id NodeID) *peerLink {
 	return l.peers[id]
 }
 
+// roundTrip is that of the path to a member, through its relay if it has one; 0 until it is measured.
+func (l *links) roundTrip(id NodeID) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.peers[id]
+	if p == nil {
+		return 0
+	}
+	if relay := l.peers[p.route.via]; relay != nil {
+		return relay.roundTrip + relay.report.Hears[id]
+	}
+	return p.roundTrip
+}
+
 // lost reports whether a member is silent, with no relay to it.
 func (l *links) lost(id NodeID) bool {
 	silence := l.node.silence()

@@ -50,6 +50,7 @@ type Node struct {
 
 	transport atomic.Pointer[raftTransport]
 	transfer  transfer
+	throttle  throttle
 
 	Gossip *Gossip
 	// Leases are this node's, and while it leads those of all.
@@ -88,7 +89,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.members, n.teller = &membership{node: n, vouched: newVouching(), strangers: newVouching(), asking: make(chan struct{}, maxAsking)}, newTeller(n)
 	n.control, n.bulk = newPool(n.dialNode, n.connectTime), newPool(n.dialNode, n.connectTime)
-	n.links = newLinks(n)
+	n.links, n.throttle.node = newLinks(n), n
 	n.reads, n.confirms = newFlight(n.stopped, n.askReadIndex), newFlight(n.stopped, n.confirm)
 	n.self = serverID(cfg.ID, n.identity.self())
 	if err := n.open(); err != nil {

@@ -13,8 +13,8 @@ import (
 const (
 	// maxPackedValue bounds one text or byte string, an entry's data: go-msgpack copies a long one again for every 256 KiB of it.
 	maxPackedValue = MaxEntryBytes + raftEntrySlack
-	// maxPackedItems bounds a list or a map: four times the entries of one message of raft, so that a later release may send more.
-	maxPackedItems = 4 * raftEntries
+	// maxPackedItems bounds a list or a map, such as the entries of one message.
+	maxPackedItems = 256
 	// maxPackedDepth: a message holds a list, which holds entries.
 	maxPackedDepth = 4
 	// maxShortText bounds the texts of which a field is looked at: names.

@@ -25,6 +25,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (index uint64, response
 		return 0, nil, err
 	}
 	applied := future.(raft.ApplyFuture)
+	n.throttle.committed(applied.Index(), len(data))
 	return applied.Index(), applied.Response(), nil
 }
 

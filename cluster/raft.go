@@ -12,12 +12,8 @@ import (
 const (
 	// raftIOTimeout bounds one message between nodes, its time on the receiver's disk included. Snapshots get more, by size.
 	raftIOTimeout = 5 * time.Second
-	// raftConnsPerNode is raft's pool: one for entries, one for heartbeats, one spare.
+	// raftConnsPerNode is raft's pool: one for entries, one for heartbeats, one spare. A pipeline keeps its connection.
 	raftConnsPerNode = 3
-	// raftInFlight of 1 switches raft's pipelining off. In raft v1.7.3 a follower that answers no (a higher term, a gap) while two
-	// messages are under way can leave the leader's replication to it stuck for ever: heartbeats go on, entries do not, and raft
-	// can never be shut down. Overlapping two messages gains little, because entries are batched.
-	raftInFlight = 1
 )
 
 // engine is a running raft with the transport below it.
@@ -45,14 +41,14 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 	n.stream.Store(stream)
 	n.wire.Store(transport)
 	e := &engine{transport: &raftTransport{
-		NetworkTransport: transport, within: func() time.Duration { return n.timers().Heartbeat }, heard: make(chan raft.RPC), sends: n.sendsTo, confirmed: n.teller.confirmed, term: n.term, refused: n.refusedRaft,
+		NetworkTransport: transport, within: func() time.Duration { return n.timers().Heartbeat }, heard: make(chan raft.RPC), sends: n.sendsTo, term: n.term, refused: n.refusedRaft,
 		undoes: n.members.undoes, trim: n.Eraser.trim, hasCut: n.Eraser.hasCut,
 		mayLead:  func(id raft.ServerID) bool { return n.members.mayLead(n.members.known(), machineIn(id)) },
 		abstains: n.abstains, stuck: n.disk.stuck,
 	}, stream: stream}
 	e.beats = &heartbeats{raftTransport: e.transport, timers: n.timers}
 	point := &restorePoint{disk: n.disk}
-	e.transport.follows, e.transport.match = n.follows, point.match
+	e.transport.node, e.transport.match = n, point.match
 	n.transport.Store(e.transport)
 	ctx, e.unscreen = context.WithCancel(ctx)
 	e.screening.Go(func() { e.transport.screen(ctx, n.behind.Load) })

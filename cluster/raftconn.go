@@ -15,10 +15,13 @@ import (
 )
 
 const (
-	// raftEntries is how many entries a leader sends at once; raft's own default.
-	raftEntries = 64
-	// maxRaftAppend bounds AppendEntries: a full one with the largest entries.
-	maxRaftAppend = raftEntries*(MaxEntryBytes+raftEntrySlack) + maxRaftSmall
+	// raftEntries is how many entries a leader sends at once: the most that a node of release 0.3 accepts.
+	raftEntries = maxPackedItems
+	// raftMessageBytes bounds the data of the entries that are sent at once, so that they arrive within raftIOTimeout at 0.5 Mbit/s.
+	raftMessageBytes = 256 << 10
+	// maxRaftAppend bounds an AppendEntries that is received. A leader of release 0.3 sends up to largeEntries, whatever their size.
+	maxRaftAppend = largeEntries*(MaxEntryBytes+raftEntrySlack) + maxRaftSmall
+	largeEntries  = 64
 	// maxRaftSmall bounds every other message and an answer: names, numbers, and a configuration of every node there can be.
 	maxRaftSmall = 256 << 10
 	// raftEntrySlack is what an entry needs beside its data, as a structure in memory too.

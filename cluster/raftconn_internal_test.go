@@ -38,7 +38,7 @@ func TestRaftMessagesHaveLimits(t *testing.T) {
 	entries := func(n int, each string) string {
 		return rpc(raftAppendEntries, mpMap(1, mpStr("Entries")+mpSized(0xdd, uint32(n), strings.Repeat(each, n))))
 	}
-	full := entries(raftEntries, entry(MaxEntryBytes))
+	full := entries(largeEntries, entry(MaxEntryBytes))
 	for _, c := range []struct {
 		name, bytes string
 		ok          bool
@@ -117,8 +117,8 @@ func TestRaftMemoryIsCounted(t *testing.T) {
 		t.Skip("slow")
 	}
 	b := newRaftBudget()
-	half := rpc(0, mpMap(1, mpStr("Entries")+mpSized(0xdd, raftEntries, strings.Repeat(
-		mpMap(1, mpStr("Data")+mpSized(0xdb, MaxEntryBytes, strings.Repeat("d", MaxEntryBytes))), raftEntries-1))))
+	half := rpc(0, mpMap(1, mpStr("Entries")+mpSized(0xdd, largeEntries, strings.Repeat(
+		mpMap(1, mpStr("Data")+mpSized(0xdb, MaxEntryBytes, strings.Repeat("d", MaxEntryBytes))), largeEntries-1))))
 	say := func(peer machine) (*raftConn, error) {
 		r := followRaft(wire{Reader: strings.NewReader(half)})
 		r.peer, r.budget = peer, b

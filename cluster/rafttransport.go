@@ -21,12 +21,11 @@ import (
 // entries, and a node that is told twice to take over stands for election once more.
 type raftTransport struct {
 	*raft.NetworkTransport
+	node *Node
 	// within bounds from when on a failure is an answer: a dead connection fails within a round trip, what takes longer was sent and not answered.
 	within func() time.Duration
 	// sends reports whether this node still leads in a term and has a server to send entries to.
 	sends func(term uint64, to raft.ServerID) bool
-	// confirmed is called after each message that a follower has taken.
-	confirmed func(NodeID, *raft.AppendEntriesRequest)
 	// heard are the requests of others, without those that screen has answered.
 	heard chan raft.RPC
 	// term is the last that this node has entered; 0: it has entered none.
@@ -44,8 +43,6 @@ type raftTransport struct {
 	hasCut func() bool
 	// refused is told of a request that was refused.
 	refused func(raft.RPCHeader, error)
-	// follows reports whether this node is a follower in a term.
-	follows func(term uint64) bool
 	// match is the restorePoint's.
 	match func(*raft.AppendEntriesRequest)
 
@@ -61,7 +58,7 @@ func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 func (t *raftTransport) takeHeartbeats(ctx context.Context) <-chan raft.RPC {
 	beats := make(chan raft.RPC, 1)
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.follows(q.Term) {
+		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.node.follows(q.Term) {
 			rpc.Respond(&raft.AppendEntriesResponse{Term: q.Term, Success: true}, nil)
 			t.beat.Store(new(time.Now()))
 			select {
@@ -224,9 +221,43 @@ func refuseVote(rpc raft.RPC) bool {
 
 var _ raft.WithPreVote = (*raftTransport)(nil)
 
-// AppendEntries implements raft.Transport. Raft uses it for every message to a follower but snapshots, because pipelining is off (raftInFlight).
-func (t *raftTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if err := t.stuck(); err != nil {
+// AppendEntries implements raft.Transport. It sends a large request as several messages, and reports success only when the follower has
+// accepted all of them.
+func (t *raftTransport) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
+	for rest := *q; ; {
+		part := firstMessage(rest)
+		if err := t.appendMessage(id, addr, &part, r); err != nil || !r.Success || len(part.Entries) == len(rest.Entries) {
+			return err
+		}
+		last := part.Entries[len(part.Entries)-1]
+		rest.Entries, rest.PrevLogEntry, rest.PrevLogTerm = rest.Entries[len(part.Entries):], last.Index, last.Term
+	}
+}
+
+// firstMessage shortens a request to one message.
+func firstMessage(q raft.AppendEntriesRequest) raft.AppendEntriesRequest {
+	size := 0
+	for i, e := range q.Entries {
+		if size += len(e.Data); !fitsMessage(i+1, size) {
+			q.Entries = q.Entries[:i]
+			break
+		}
+	}
+	capCommit(&q) // a follower of release 0.3 does not
+	return q
+}
+
+// fitsMessage reports whether so many entries, with so many bytes of data, go into one message. A single entry always does.
+func fitsMessage(entries, size int) bool {
+	return entries == 1 || entries <= raftEntries && size <= raftMessageBytes
+}
+
+func (t *raftTransport) appendMessage(
+	id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
+	if err := t.maySend(q); err != nil {
 		return err
 	}
 	send := func() error {
@@ -236,11 +267,26 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	if !heartbeat(q) {
 		err = t.untilBack(q.Term, id, err, func(err error) bool { return diedUnder(err) || notDialed(err) }, send)
 	}
-	if err == nil {
-		err = t.answered(id, q.Term, r.Term)
+	if err != nil {
+		return err
 	}
+	return t.accept(id, q, r)
+}
+
+// maySend checks a request after it was built. If this node still leads in its term, no other leader changed the log while it was read.
+func (t *raftTransport) maySend(q *raft.AppendEntriesRequest) error {
+	if !heartbeat(q) && t.node.deposed(q.Term) {
+		return ErrNotLeader
+	}
+	return t.stuck()
+}
+
+// accept checks a follower's answer, and records a success.
+func (t *raftTransport) accept(from raft.ServerID, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	err := t.answered(from, q.Term, r.Term)
 	if err == nil && r.Success {
-		t.confirmed(nodeOf(id), q)
+		t.node.teller.confirmed(nodeOf(from), q)
+		t.node.throttle.confirmed(nodeOf(from), q)
 	}
 	return err
 }
@@ -348,4 +394,10 @@ func (e *dialError) Unwrap() error { return e.cause }
 func (n *Node) follows(term uint64) bool {
 	r, err := n.running()
 	return err == nil && r.State() == raft.Follower && r.CurrentTerm() == term
+}
+
+// deposed reports whether this node has stopped leading in a term.
+func (n *Node) deposed(term uint64) bool {
+	r, err := n.running()
+	return err != nil || r.State() != raft.Leader || r.CurrentTerm() != term
 }

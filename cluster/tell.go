@@ -11,12 +11,14 @@ import (
 // teller tells followers what is committed. A follower that waits for it is told at once; so are all when a restriction waits for them. Otherwise they are told after
 // Timers.Commit. Raft itself tells them with the next entries or, if there are none, only from time to time: doing that often would be most of what a cluster at
 // rest costs. The teller sends one small message, writes nothing, and says nothing that raft has said already.
+// For a distant follower it only wakes the pipeline.
 type teller struct {
 	node      *Node
 	mu        sync.Mutex
 	term      uint64
 	followers map[NodeID]*follower // in that term
 	all       sync.WaitGroup
+	pipelines sync.Map // NodeID → the channel that wakes the follower's pipeline
 }
 
 // follower is what a leader knows of one: indexes of the log.
@@ -42,6 +44,11 @@ func (t *teller) of(id NodeID) *follower {
 
 // tell is for a node that waits for what is committed now. It returns at once.
 func (t *teller) tell(to NodeID) {
+	// A pipeline keeps the order of messages, so the commit can follow the entries without waiting for the follower's answer.
+	if wake, _ := t.pipelines.Load(to); wake != nil {
+		poke(wake.(chan struct{}))
+		return
+	}
 	r, err := t.node.running()
 	if err != nil {
 		return

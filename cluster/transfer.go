@@ -34,8 +34,7 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 		return err
 	}
 	term, limit := r.CurrentTerm(), n.timers().Election
-	deposed := func() bool { return r.State() != raft.Leader || r.CurrentTerm() != term }
-	if deposed() || !n.transfer.active.CompareAndSwap(false, true) {
+	if n.deposed(term) || !n.transfer.active.CompareAndSwap(false, true) {
 		return ErrNotLeader
 	}
 	defer n.transfer.active.Store(false)
@@ -47,7 +46,7 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 			successor = n.successor(to, term, r.LastIndex())
 		}
 		switch {
-		case deposed():
+		case n.deposed(term):
 			return nil
 		case successor.ID == "" && (time.Since(began) > limit || !pause(ctx, transferPoll)):
 			return errors.Join(errNoSuccessor, ctx.Err())
@@ -63,7 +62,7 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 			refused <- err
 		}
 	})
-	for !deposed() {
+	for !n.deposed(term) {
 		select {
 		case err := <-refused:
 			return fmt.Errorf("asking %s to take over: %w", nodeOf(successor.ID), err)

@@ -231,6 +231,8 @@ func (s *solo) Forward(ctx context.Context, kind string, payload []byte) ([]byte
 func (s *solo) Call(context.Context, fsm.NodeID, string, []byte) ([]byte, error) {
 	return nil, io.ErrUnexpectedEOF
 }
+func (s *solo) Throttle(context.Context, int) (func(), error) { return func() {}, nil }
+
 func (s *solo) Barrier(context.Context) error { return nil }
 func (s *solo) ReadIndex(context.Context) (uint64, error) {
 	return s.replica.Applied() + s.ahead.Load(), nil

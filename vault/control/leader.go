@@ -14,12 +14,19 @@ import (
 func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.Result, error) {
 	ctx, cancel := bounded(ctx) // "pending on n3" must reach the entry node before its own deadline
 	defer cancel()
-	if err := p.ReadyToLead(ctx); err != nil {
-		return fsm.Result{}, err
-	}
 	e, err := fsm.DecodeEntry(asked.Entry)
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	if asked.canWait(e.Command) { // before every check, because the caller may lose their rights meanwhile
+		done, err := p.Proposer.Throttle(ctx, len(asked.Entry))
+		if err != nil {
+			return fsm.Result{}, fmt.Errorf("%w: writes are slowed until a distant node has caught up: %w", ErrUnavailable, err)
+		}
+		defer done()
+	}
+	if err := p.ReadyToLead(ctx); err != nil {
+		return fsm.Result{}, err
 	}
 	if err := p.mayPropose(from, asked.Caller, e); err != nil {
 		return fsm.Result{}, err
@@ -40,6 +47,16 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 	}
 	r, err := p.proposeEncoded(ctx, e.Command, asked.Entry, p.Clock.Stamp(ctx))
 	return p.inForce(ctx, r, err)
+}
+
+// largeReport is the size above which a node's own command is bulk work, such as a batch of a master rotation.
+const largeReport = 16 << 10
+
+// canWait reports whether a write may be throttled. Restrictions and rescues never are, nor are the small reports that nodes need in order
+// to serve.
+func (asked proposal) canWait(c fsm.Command) bool {
+	deed := fsm.DeedOf(c)
+	return !deed.Has(fsm.Restricts) && !deed.Has(fsm.Rescues) && (asked.Caller != nil || len(asked.Entry) > largeReport)
 }
 
 // foresee tries a command on the present state, and answers it without a log entry if the state machine would refuse it or change nothing. It does so for commands that

@@ -244,6 +244,8 @@ func (p port) Call(ctx context.Context, to fsm.NodeID, kind string, payload []by
 	return other.Control.HandlePeer(ctx, p.n.ID, kind, payload)
 }
 
+func (p port) Throttle(context.Context, int) (func(), error) { return func() {}, nil }
+
 func (p port) Barrier(context.Context) error { return nil }
 
 func (p port) ReadIndex(context.Context) (uint64, error) {

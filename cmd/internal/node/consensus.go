@@ -61,6 +61,10 @@ func (c consensus) Propose(ctx context.Context, entry []byte) (any, error) {
 	return response, translate(err)
 }
 
+func (c consensus) Throttle(ctx context.Context, size int) (func(), error) {
+	return c.node.Throttle(ctx, size)
+}
+
 func (c consensus) Forward(ctx context.Context, kind string, payload []byte) ([]byte, error) {
 	step := traces.Step(ctx, "call the leader")
 	b, err := c.node.CallLeader(ctx, kind, payload)

@@ -1,0 +1,197 @@
+package cluster
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// messagesPerRoundTrip spaces the messages with entries. A write waits for a small part of a round trip, and the follower's disk gets
+	// batches.
+	messagesPerRoundTrip = 16
+	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries. The first is little more than a round
+	// trip's worth, so that a follower with a slow disk gets larger messages and not a longer queue.
+	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 4, 3 * messagesPerRoundTrip
+	// raftInFlight is so large that the library's own queues never fill. Blocking on them is what deadlocks its pipeline.
+	raftInFlight = pipelineAppends + pipelineNotices + 2
+)
+
+var errPipelineEnded = errors.New("the pipeline has ended")
+
+// pipeline sends entries and commits to a distant follower on one connection, without waiting for the answer to each message.
+//
+// It reads the log itself. Raft's requests only wake it, because raft sends one batch for each new write, whatever its size and however
+// much is left. Raft counts as replicated what the answered requests contain, and those are the requests that were really sent. After any
+// failure, raft goes on with AppendEntries from the last answered entry, and then opens a new pipeline.
+type pipeline struct {
+	node      *Node
+	transport *raftTransport
+	to        raft.ServerID
+	wire      raft.AppendPipeline
+
+	appends, notices chan struct{} // one token for each unanswered message
+	wake             chan struct{} // there may be entries or a commit to send
+	probe            chan struct{} // raft wants a message sent, even if there is nothing new
+	answers          chan raft.AppendFuture
+	failed, closed   chan struct{}
+
+	start   sync.Once
+	running sync.WaitGroup
+}
+
+// AppendEntriesPipeline implements raft.Transport. Within a site one message at a time is cheaper, because it makes larger batches.
+func (t *raftTransport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.node.links.roundTrip(nodeOf(id)) <= Distant {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
+	wire, err := t.NetworkTransport.AppendEntriesPipeline(id, addr)
+	if err != nil {
+		return nil, err
+	}
+	p := &pipeline{
+		node: t.node, transport: t, to: id, wire: wire,
+		appends: make(chan struct{}, pipelineAppends), notices: make(chan struct{}, pipelineNotices),
+		wake: make(chan struct{}, 1), probe: make(chan struct{}, 1), answers: make(chan raft.AppendFuture),
+		failed: make(chan struct{}), closed: make(chan struct{}),
+	}
+	p.running.Go(p.receive)
+	return p, nil
+}
+
+// AppendEntries implements raft.AppendPipeline, and never blocks. The first request says where to begin.
+func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.start.Do(func() {
+		first := *q
+		p.running.Go(func() {
+			defer close(p.failed)
+			p.node.teller.pipelines.Store(nodeOf(p.to), p.wake)
+			defer p.node.teller.pipelines.CompareAndDelete(nodeOf(p.to), p.wake)
+			p.send(first)
+		})
+	})
+	if len(q.Entries) == 0 {
+		poke(p.probe)
+	} else {
+		poke(p.wake)
+	}
+	return unanswered{}, nil // raft looks only at what Consumer delivers
+}
+
+// Consumer implements raft.AppendPipeline.
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+
+// Close implements raft.AppendPipeline.
+func (p *pipeline) Close() error {
+	close(p.closed)
+	defer p.running.Wait()
+	return p.wire.Close()
+}
+
+// send returns when the pipeline cannot go on. Each message continues the one before, and the first continues at next.PrevLogEntry.
+func (p *pipeline) send(next raft.AppendEntriesRequest) {
+	r, err := p.node.running()
+	if err != nil {
+		return
+	}
+	for next.Entries, next.LeaderCommitIndex = nil, 0; ; {
+		more := r.LastIndex() > next.PrevLogEntry
+		if !more {
+			select {
+			case <-p.probe:
+			case <-p.wake:
+				if more = r.LastIndex() > next.PrevLogEntry; !more && r.CommitIndex() <= next.LeaderCommitIndex {
+					continue
+				}
+			case <-p.closed:
+				return
+			}
+		}
+		select {
+		case p.window(more) <- struct{}{}:
+		case <-p.closed:
+			return
+		}
+		q := next
+		if more {
+			if q.Entries, err = p.read(q.PrevLogEntry+1, r.LastIndex()); err != nil {
+				return
+			}
+			next.PrevLogEntry, next.PrevLogTerm = lastOf(&q), q.Entries[len(q.Entries)-1].Term
+		}
+		q.LeaderCommitIndex = r.CommitIndex()
+		capCommit(&q)
+		next.LeaderCommitIndex = q.LeaderCommitIndex
+		roundTrip := p.node.links.roundTrip(nodeOf(p.to))
+		if roundTrip <= Distant || p.transport.maySend(&q) != nil {
+			return
+		}
+		if _, err := p.wire.AppendEntries(&q, new(raft.AppendEntriesResponse)); err != nil {
+			return
+		}
+		if more {
+			select {
+			case <-time.After(roundTrip / messagesPerRoundTrip):
+			case <-p.closed:
+			}
+		}
+	}
+}
+
+func (p *pipeline) window(entries bool) chan struct{} {
+	if entries {
+		return p.appends
+	}
+	return p.notices
+}
+
+// read returns the entries for one message, from first up to last at most.
+func (p *pipeline) read(first, last uint64) (entries []*raft.Log, _ error) {
+	for i, size := first, 0; i <= last; i++ {
+		entry := new(raft.Log)
+		if err := p.node.logs.GetLog(i, entry); err != nil {
+			return nil, err
+		}
+		if size += len(entry.Data); !fitsMessage(len(entries)+1, size) {
+			break
+		}
+		entries = append(entries, entry)
+	}
+	if len(entries) == 0 { // a new leader has shortened the log
+		return nil, raft.ErrLogNotFound
+	}
+	return entries, nil
+}
+
+// receive hands the answers to raft, which closes the pipeline after the first that is not a success.
+func (p *pipeline) receive() {
+	for success := true; success; {
+		var answer raft.AppendFuture = unanswered{}
+		select {
+		case f := <-p.wire.Consumer():
+			if f.Error() == nil && p.transport.accept(p.to, f.Request(), f.Response()) == nil {
+				answer = f
+			}
+			<-p.window(len(f.Request().Entries) > 0)
+		case <-p.failed:
+		case <-p.closed:
+			return
+		}
+		success = answer.Response().Success
+		select {
+		case p.answers <- answer:
+		case <-p.closed:
+			return
+		}
+	}
+}
+
+// unanswered is a request that had no success.
+type unanswered struct{}
+
+func (unanswered) Error() error                          { return errPipelineEnded }
+func (unanswered) Start() time.Time                      { return time.Now() }
+func (unanswered) Request() *raft.AppendEntriesRequest   { return new(raft.AppendEntriesRequest) }
+func (unanswered) Response() *raft.AppendEntriesResponse { return new(raft.AppendEntriesResponse) }

@@ -1,0 +1,210 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// A follower's window is minWindow, plus what it has confirmed within its round trip and queueTime. On a link with spare capacity
+	// the window grows with each round trip. On a full link, entries queue for queueTime and the time that minWindow takes: together
+	// half a second at 2 Mbit/s, well below the 1.25 s after which a node that lacks a restriction gets no lease.
+	minWindow = 64 << 10
+	queueTime = 250 * time.Millisecond
+	// longestRoundTrip keeps a queue in the network, which lengthens the measured round trip, from enlarging the window further.
+	longestRoundTrip = 500 * time.Millisecond
+	// stallTime is for how long, beyond two round trips, a follower may make no progress and still hold writers back. It outlasts a
+	// retransmission, because the entries of even a short moment without a limit can take a thin link many seconds.
+	stallTime = time.Second
+	// maxThrottle bounds the delay of one write, so that no follower can stop the cluster's writes.
+	maxThrottle = 2500 * time.Millisecond
+	// maxOwed bounds the entries that are remembered for one follower. So many are far beyond any window that matters.
+	maxOwed = 8192
+)
+
+// throttle slows bulk writers to the pace of the slowest serving follower in another site. A majority commits without that follower,
+// which would then get each restriction too late to keep its lease.
+type throttle struct {
+	node *Node
+
+	mu       sync.Mutex
+	term     uint64
+	backlogs map[NodeID]*backlog // in that term
+	admitted int                 // bytes of the writes that were let through, and have not ended
+	waiting  []*throttled        // the earliest is first
+}
+
+type throttled struct {
+	size     int
+	admitted chan struct{}
+}
+
+// backlog is what one follower has yet to confirm. Sizes are bytes of entries' data.
+type backlog struct {
+	roundTrip time.Duration
+	has       uint64
+	owed      []owedEntry // committed, and not confirmed
+	owedSize  int
+	receipts  []receipt // the latest is last
+	received  int       // the sum of the receipts
+	// credit lets writers have half of what a follower confirms while it is beyond its window, as after an outage. It catches up with
+	// the other half, and writers do not wait for all of that.
+	credit       int
+	heard, moved time.Time // when it last answered, and when it last confirmed an entry or owed none
+}
+
+type owedEntry struct {
+	index uint64
+	size  int
+}
+
+type receipt struct {
+	at   time.Time
+	size int
+}
+
+// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on, for 2.5 s at most. A
+// leader calls it before Propose for writes that can wait, never for a restriction, and calls done when the write has ended. The only error
+// is that of ctx.
+func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) {
+	t := &n.throttle
+	w := &throttled{size: size, admitted: make(chan struct{})}
+	t.change(func() { t.waiting = append(t.waiting, w) })
+	done = func() { t.change(func() { t.admitted -= size }) }
+	select {
+	case <-w.admitted:
+		return done, nil
+	case <-time.After(maxThrottle):
+	case <-ctx.Done():
+	}
+	t.change(func() {
+		if i := slices.Index(t.waiting, w); i >= 0 {
+			t.waiting, t.admitted = slices.Delete(t.waiting, i, i+1), t.admitted+size
+		}
+	})
+	if err := ctx.Err(); err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// change runs f under the lock, and then admits the writes that fit. The followers' heartbeats call it often enough to notice a stall.
+func (t *throttle) change(f func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f()
+	for len(t.waiting) > 0 && t.reserve(t.waiting[0].size) {
+		close(t.waiting[0].admitted)
+		t.waiting = t.waiting[1:]
+	}
+}
+
+// reserve counts a write as admitted if every follower has room or credit.
+func (t *throttle) reserve(size int) bool {
+	now := time.Now()
+	for _, b := range t.backlogs {
+		if b.full(t.admitted, now) && b.credit <= 0 {
+			return false
+		}
+	}
+	for _, b := range t.backlogs {
+		if b.full(t.admitted, now) {
+			b.credit -= size
+		}
+	}
+	t.admitted += size
+	return true
+}
+
+// committed is told of each command that this leader has committed, throttled or not.
+func (t *throttle) committed(index uint64, size int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, b := range t.backlogs {
+		if index <= b.has {
+			continue
+		}
+		switch len(b.owed) {
+		case 0:
+			b.moved = time.Now()
+		case maxOwed:
+			b.owed, b.owedSize = b.owed[1:], b.owedSize-b.owed[0].size
+		}
+		b.owed, b.owedSize = append(b.owed, owedEntry{index, size}), b.owedSize+size
+	}
+}
+
+// confirmed is told of each message that a follower has accepted.
+func (t *throttle) confirmed(by NodeID, q *raft.AppendEntriesRequest) {
+	var roundTrip time.Duration // 0: the follower holds nobody back
+	if heartbeat(q) {
+		roundTrip = t.node.servingAt(by)
+	}
+	t.change(func() {
+		if q.Term > t.term {
+			t.term, t.backlogs = q.Term, make(map[NodeID]*backlog)
+		}
+		b := t.backlogs[by]
+		switch {
+		case q.Term < t.term, b == nil && roundTrip == 0:
+		case !heartbeat(q):
+			b.confirm(q, t.admitted, time.Now())
+		case roundTrip == 0:
+			delete(t.backlogs, by)
+		case b == nil:
+			t.backlogs[by] = &backlog{roundTrip: roundTrip, heard: time.Now()}
+		default:
+			b.roundTrip, b.heard = roundTrip, time.Now()
+		}
+	})
+}
+
+// servingAt returns the round trip to a member that serves in another site, and 0 for any other node.
+func (n *Node) servingAt(id NodeID) time.Duration {
+	roundTrip := n.links.roundTrip(id)
+	if roundTrip <= Distant {
+		return 0
+	}
+	if m := n.Leases.member(id); m.ID == "" || m.Withheld || m.Guest {
+		return 0
+	}
+	return min(roundTrip, longestRoundTrip)
+}
+
+func (b *backlog) confirm(q *raft.AppendEntriesRequest, admitted int, now time.Time) {
+	if b.heard = now; lastOf(q) <= b.has {
+		return
+	}
+	size := 0
+	for _, e := range q.Entries {
+		size += len(e.Data)
+	}
+	b.has, b.moved = lastOf(q), now
+	b.receipts, b.received = append(b.receipts, receipt{now, size}), b.received+size
+	b.owed = slices.DeleteFunc(b.owed, func(e owedEntry) bool {
+		if e.index <= b.has {
+			b.owedSize -= e.size
+		}
+		return e.index <= b.has
+	})
+	if b.full(admitted, now) {
+		b.credit = min(b.credit+size/2, minWindow)
+	} else {
+		b.credit = 0
+	}
+}
+
+// full reports whether the follower makes progress, and the admitted writes fill its window.
+func (b *backlog) full(admitted int, now time.Time) bool {
+	for len(b.receipts) > 0 && now.Sub(b.receipts[0].at) > b.roundTrip+queueTime {
+		b.receipts, b.received = b.receipts[1:], b.received-b.receipts[0].size
+	}
+	patience := stallTime + 2*b.roundTrip
+	stalled := now.Sub(b.heard) > patience || len(b.owed) > 0 && now.Sub(b.moved) > patience
+	return !stalled && admitted+b.owedSize >= minWindow+b.received
+}
