@@ -65,6 +65,13 @@ func everyDay(t *testing.T, c *devCluster) {
 	who.bash(t, "cp "+file(t, []byte(pythonOfThePage(t, "programs.md")))+` sign.py
 		test "$(python3 sign.py)" = True
 		CONCLAVE_ADDR=127.0.0.1:1,$CONCLAVE_ADDR python3 sign.py
+		python3 -c 'import os, socket
+silent = socket.create_server(("127.0.0.1", 0))
+os.environ["CONCLAVE_ADDR"] = "127.0.0.1:%d,%s" % (silent.getsockname()[1], os.environ["CONCLAVE_ADDR"])
+exec(open("sign.py").read().replace("body, 10,", "body, 2,"))
+silent.accept(), silent.setblocking(False)
+try: silent.accept(); raise SystemExit("the second call waited for the silent node too")
+except BlockingIOError: pass'
 		conclave key suspend payments/eu --reason "a drill"
 		! python3 sign.py 2>refused
 		grep Refused.*suspended refused

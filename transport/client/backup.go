@@ -24,7 +24,7 @@ func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (index uint64, err
 // FetchBackup is SaveBackup, but returns the node's last message. If that has NewWallets, call ConfirmWalletBackup once the backup is
 // stored: until then, those wallets warn that they are in no backup.
 func (c *Client) FetchBackup(ctx context.Context, w io.Writer) (last *vaultpb.SaveBackupReply, err error) {
-	begun := false
+	begun, tooLong := false, c.tooLong(ctx)
 	err = c.renewing(ctx, func(*caller) error {
 		if begun {
 			return err
@@ -34,7 +34,10 @@ func (c *Client) FetchBackup(ctx context.Context, w io.Writer) (last *vaultpb.Sa
 			return ErrClosed
 		}
 		for _, e := range order {
-			last, begun, err = c.saveBackup(ctx, e, w)
+			err = c.observe(e, tooLong, func() (err error) {
+				last, begun, err = c.saveBackup(ctx, e, w)
+				return err
+			})
 			if err == nil || begun || ctx.Err() != nil || !another(e, err) {
 				return err
 			}

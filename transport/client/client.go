@@ -100,6 +100,7 @@ func (c *Client) add(addresses []string) error {
 			return err
 		}
 		e.place = len(c.endpoints)
+		c.loadSilence(e)
 		c.endpoints = append(c.endpoints, e)
 	}
 	return nil
@@ -115,6 +116,7 @@ func (c *Client) has(address string) bool {
 }
 
 // order is the order of one round: the node that answered last, then the others as they were given, or, once they were measured, the near ones first.
+// Silent nodes come last.
 func (c *Client) order() []*endpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,11 +124,13 @@ func (c *Client) order() []*endpoint {
 	if c.preferred != nil && !c.closed {
 		order = append(order, c.preferred)
 	}
+	others := len(order)
 	for _, e := range c.endpoints {
 		if e != c.preferred {
 			order = append(order, e)
 		}
 	}
+	silentLast(order[others:])
 	return order
 }
 

@@ -51,6 +51,9 @@ type Config struct {
 	Discover bool
 	// KeepOrder has the nodes tried in the given order however far they are. Without it a client that runs for longer than a minute goes to a near one that serves.
 	KeepOrder bool
+	// SilenceDir names a directory in which the client notes the nodes that let it wait in vain, so that later processes also try those
+	// last. It is created when needed. Empty: only this client remembers them.
+	SilenceDir string
 	// Timeout bounds calls whose context has no deadline, all retries included. 0: DefaultTimeout.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt on one node when there is another node to go to. 0: DefaultAttemptTimeout.

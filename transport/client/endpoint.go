@@ -46,6 +46,8 @@ type endpoint struct {
 	conn    *grpc.ClientConn
 	fault   atomic.Pointer[fault]
 	streams streams
+
+	standing standing
 }
 
 // fault is why the last attempt to connect failed.

@@ -71,13 +71,17 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try att
 		slow := time.AfterFunc(slowCall, func() { c.cfg.Logger.InfoContext(ctx, "no answer yet", "why", heard.Load()) })
 		defer slow.Stop()
 	}
+	tooLong := c.tooLong(ctx)
+	observed := func(ctx context.Context, e *endpoint) error {
+		return c.observe(e, tooLong, func() error { return try(ctx, e) })
+	}
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		order := c.order()
 		if len(order) == 0 {
 			return ErrClosed
 		}
 		for _, e := range order {
-			decided, err := c.try(ctx, e, len(order) > 1, items, try)
+			decided, err := c.try(ctx, e, len(order) > 1, items, observed)
 			if decided {
 				c.prefer(e, order[0])
 				return err

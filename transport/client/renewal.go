@@ -110,6 +110,7 @@ func (c *Client) renewed(refused *caller) bool {
 			continue // not with an address that was good before
 		}
 		anew.place = e.place
+		anew.standing.silentAt.Store(e.standing.silentAt.Load())
 		c.endpoints = append(c.endpoints, anew)
 		if c.preferred == e {
 			c.preferred = anew

@@ -52,6 +52,7 @@ type watch struct {
 func (w *watch) run(ctx context.Context) error {
 	seen, watching := newSightings(""), false // watching: the last node that had the time has answered
 	w.heard = time.Now()
+	tooLong := w.client.tooLong(ctx)
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		order := w.client.order()
 		if len(order) == 0 {
@@ -59,7 +60,7 @@ func (w *watch) run(ctx context.Context) error {
 		}
 		for _, e := range order {
 			before := w.heard
-			err := w.stream(ctx, e)
+			err := w.client.observe(e, tooLong, func() error { return w.stream(ctx, e) })
 			switch {
 			case w.stopped:
 				return nil
@@ -107,6 +108,7 @@ func (w *watch) stream(ctx context.Context, e *endpoint) error {
 			break
 		}
 		watchdog.Reset(maxSilence)
+		w.client.answered(e)
 		w.client.saw(nil, reply, nil)
 		if !w.yield(reply, nil) {
 			w.stopped = true

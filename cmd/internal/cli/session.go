@@ -19,15 +19,23 @@ import (
 func SessionFile(e *Env, ca []byte) string { return StateFile(e, ca, "session") }
 
 func StateFile(e *Env, ca []byte, what string) string {
+	cluster := ClusterOf(ca)
+	if cluster == "" {
+		return ""
+	}
+	return e.statePath(what + "-" + url.PathEscape(cluster))
+}
+
+// statePath returns where commands keep something for later commands; empty if there is no home.
+func (e *Env) statePath(name string) string {
 	dir := e.Getenv("XDG_STATE_HOME")
 	if home := e.Getenv("HOME"); dir == "" && home != "" {
 		dir = filepath.Join(home, ".local", "state")
 	}
-	cluster := ClusterOf(ca)
-	if cluster == "" || dir == "" {
+	if dir == "" {
 		return ""
 	}
-	return filepath.Join(dir, "conclave", what+"-"+url.PathEscape(cluster))
+	return filepath.Join(dir, "conclave", name)
 }
 
 // Exports are the lines by which a shell uses a certificate. The files are named so that the lines work in every folder.
