@@ -39,7 +39,7 @@ var Contents = []Section{
 		"new-custodian", "unseal", "custodians", "rotate-master", "paper", "minutes",
 	}},
 	{"Operations: deployment", "operations", []string{
-		"manual-setup", "containers", "helm", "two-datacenters", "restart", "load",
+		"manual-setup", "containers", "helm", "load-balancer", "two-datacenters", "restart", "load",
 	}},
 	{"Operations: devices", "operations", []string{
 		"devices", "sealed-keystore", "pins", "at-rest",

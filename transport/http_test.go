@@ -13,6 +13,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/transporttest"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // browser is an HTTP client as anybody has one; it offers HTTP/2 too, as curl does.
@@ -47,6 +49,32 @@ func TestHealthByHTTP(t *testing.T) {
 			t.Errorf("%s: %s %d, %v", path, resp.Proto, resp.StatusCode, body)
 		}
 	}
+}
+
+// TestAnOutageEndsTheConnection: behind a load balancer, a retry on the same connection would reach the same node.
+func TestAnOutageEndsTheConnection(t *testing.T) {
+	c := transporttest.Start(t)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(c.CA())
+	web := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{c.AdminCertificate}}}
+	defer web.CloseIdleConnections()
+	post := func(path, body string, status int, closes bool) {
+		t.Helper()
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+c.Addresses()[0]+path, strings.NewReader(body))
+		must(t, err)
+		resp, err := web.RoundTrip(r)
+		must(t, err)
+		defer resp.Body.Close()
+		if resp.StatusCode != status || resp.Close != closes {
+			t.Errorf("%s: status %d, closes: %t; want %d, %t", path, resp.StatusCode, resp.Close, status, closes)
+		}
+	}
+	post("/api/v1/keys", `{"name": "k", "algorithm": "aes-256-gcm"}`, http.StatusOK, false)
+	post("/api/v1/keys/absent:encrypt", `{"plaintext": "aGk="}`, http.StatusNotFound, false)
+	_, err := c.Client(nil).Seal(t.Context(), &vaultpb.SealRequest{Reason: "a test"})
+	must(t, err)
+	post("/api/v1/keys/k:encrypt", `{"plaintext": "aGk="}`, http.StatusServiceUnavailable, true)
+	post("/v1/transit/encrypt/k", `{"plaintext": "aGk="}`, http.StatusServiceUnavailable, true)
 }
 
 // TestHTTPDemandsAnIndexAsGRPCDoes: the same header, the same refusals, in the words of HTTP.

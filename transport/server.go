@@ -53,7 +53,9 @@ func New(cfg pipeline.Config, health *Health) *Server {
 }
 
 // ServeKMIP adds KMIP at a port of its own, which the server closes when it ends. Call it before Run.
-func (s *Server) ServeKMIP(l net.Listener) { s.pipeline.Accept(kmip.Protocol(s.pipeline, l)) }
+func (s *Server) ServeKMIP(l net.Listener) {
+	s.pipeline.Accept(kmip.Protocol(s.pipeline, l, s.checks.Ready))
+}
 
 // Run serves until ctx ends, then lets calls under way finish for a moment.
 func (s *Server) Run(ctx context.Context) error { return s.pipeline.Serve(ctx) }

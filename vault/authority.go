@@ -40,6 +40,7 @@ type Authority struct {
 	passing Passing // nil on every node but the founder
 	// identity is this machine's key, DER SubjectPublicKeyInfo.
 	identity []byte
+	apiNames []string // see Config.APINames
 
 	// Pauses are by plane.Elapsed: by a wall clock that was ahead and is right again they would last for as long as it was ahead.
 	busy    atomic.Bool
@@ -83,6 +84,8 @@ const (
 // certifyQuestion asks for the certificate of a member. Whoever asks: it is for that member's key.
 type certifyQuestion struct {
 	Node fsm.NodeID `cbor:"node"`
+	// APINames are further names, which only the member itself may ask for. Releases before 0.4 ignore them.
+	APINames []string `cbor:"api_names,omitempty"`
 }
 
 // vouchQuestion asks the founder to vouch for the vault's first authority.
@@ -91,7 +94,7 @@ type vouchQuestion struct {
 }
 
 func (a *Authority) answerPeers() {
-	control.Handle(a.plane, kindCertify, a.certify)
+	control.HandleFrom(a.plane, kindCertify, a.certify)
 	control.Handle(a.plane, kindVouch, a.vouch)
 }
 
@@ -176,7 +179,7 @@ func (a *Authority) tend(ctx context.Context) (time.Duration, error) {
 	if n, _ := s.Node(a.plane.Node); control.Trusted(s, n.ID) {
 		due, err := a.renewal(s, n)
 		if err == nil && due <= 0 {
-			if err = a.renew(ctx, n); err == nil {
+			if err = a.renew(ctx, s, n); err == nil {
 				a.renewed, a.under = a.plane.Elapsed(), s.Cluster().Authority.Since
 			}
 		}
@@ -334,7 +337,10 @@ func (a *Authority) present(ctx context.Context, s *fsm.State) (*pki.Authority, 
 }
 
 // certify signs the certificate of a node that custodians have put into the roster.
-func (a *Authority) certify(ctx context.Context, q certifyQuestion) ([]byte, error) {
+func (a *Authority) certify(ctx context.Context, from fsm.NodeID, q certifyQuestion) ([]byte, error) {
+	if len(q.APINames) > 0 && from != q.Node {
+		return nil, fmt.Errorf("%w: node %s cannot choose the names of node %s", policy.ErrDenied, from, q.Node)
+	}
 	s := a.plane.State()
 	n, member := s.Node(q.Node)
 	if !member || !control.Trusted(s, q.Node) {
@@ -344,9 +350,12 @@ func (a *Authority) certify(ctx context.Context, q certifyQuestion) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	c, err := members.Certify(authority, s.ClusterID(), n, a.plane.Clock.Agreed(ctx))
+	c, err := members.Certify(authority, s.ClusterID(), n, a.plane.Clock.Agreed(ctx), q.APINames...)
 	if err != nil {
 		return nil, err
+	}
+	if len(q.APINames) > 0 { // the lifecycle log has a node's addresses, but only the hash of its certificate
+		a.plane.Logger.Info("signed a node's certificate with further names", "for", q.Node, "names", q.APINames, "serial", pki.Serial(c))
 	}
 	return c.Raw, nil
 }
@@ -354,15 +363,15 @@ func (a *Authority) certify(ctx context.Context, q certifyQuestion) ([]byte, err
 // renewalPause keeps a node from asking without end where what it gets is due at once, as near the authority's own end.
 const renewalPause = time.Minute
 
-// renewal is how long it is until this node's certificate is due: no time if the authority or the node's addresses are others now, or if the certificate begins later than now,
-// else until a third of its time is over.
+// renewal is how long it is until this node's certificate is due: no time if the authority or the node's names are others now,
+// or if the certificate begins later than now, else until a third of its time is over.
 func (a *Authority) renewal(s *fsm.State, n fsm.Node) (due time.Duration, err error) {
 	authority, err := x509.ParseCertificate(s.Cluster().Authority.Certificate)
 	if err != nil {
 		return due, fmt.Errorf("the cluster's authority: %w", err)
 	}
 	c, err := x509.ParseCertificate(n.Certificate)
-	if err == nil && c.CheckSignatureFrom(authority) == nil && members.Names(c, n) {
+	if err == nil && c.CheckSignatureFrom(authority) == nil && members.Names(c, n, a.apiNames...) {
 		if now, _ := a.plane.Clock.Known(); termOf(c).has(now) {
 			due = termOf(c).due.Sub(now)
 		}
@@ -373,9 +382,12 @@ func (a *Authority) renewal(s *fsm.State, n fsm.Node) (due time.Duration, err er
 	return due, nil
 }
 
-func (a *Authority) renew(ctx context.Context, n fsm.Node) error {
-	q := certifyQuestion{Node: n.ID}
-	der, err := a.certify(ctx, q)
+// errNamesIgnored ends by itself: a node that serves signs its own certificate.
+var errNamesIgnored = errors.New("the node that signed this node's certificate runs a release before 0.4, and left out api.names")
+
+func (a *Authority) renew(ctx context.Context, s *fsm.State, n fsm.Node) error {
+	q := certifyQuestion{Node: n.ID, APINames: a.apiNames}
+	der, err := a.certify(ctx, n.ID, q)
 	if err != nil {
 		der, err = control.AskOthers[[]byte](ctx, a.plane, a.plane.AskTimeout(), kindCertify, q, err)
 	}
@@ -385,8 +397,22 @@ func (a *Authority) renew(ctx context.Context, n fsm.Node) error {
 	if err := signedBy(a.plane.State().Cluster().Authority, der); err != nil {
 		return err
 	}
+	var incomplete error
+	if c, err := x509.ParseCertificate(der); err == nil && members.Covers(c, n) && !members.Covers(c, n, a.apiNames...) {
+		incomplete = errNamesIgnored
+	}
+	if incomplete != nil && a.stillGood(s, n) { // else a certificate without the names is better than none
+		return incomplete
+	}
 	_, err = a.plane.Report(ctx, fsm.CertifyNode{Node: n.ID, Certificate: der})
-	return err
+	return errors.Join(err, incomplete)
+}
+
+// stillGood reports whether this node's certificate needs no renewal, apart from its api.names.
+func (a *Authority) stillGood(s *fsm.State, n fsm.Node) bool {
+	c, err := x509.ParseCertificate(n.Certificate)
+	now, _ := a.plane.Clock.Known()
+	return err == nil && signedBy(s.Cluster().Authority, n.Certificate) == nil && termOf(c).has(now) && members.Covers(c, n)
 }
 
 // signedBy: of two nodes one may be a moment behind, and then they know different authorities.

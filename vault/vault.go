@@ -38,6 +38,8 @@ type Config struct {
 	Version string // of the program, for status
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
 	ClusterAddr, APIAddr string
+	// APINames are further names for this node's certificate, such as that of a load balancer. Optional.
+	APINames []string
 	// GossipAddr is where this node gossips, told to nodes that ask; empty: it does not.
 	GossipAddr string
 	// TangAddr is where this node serves Tang over plain HTTP; empty: it does not.
@@ -215,7 +217,9 @@ func New(cfg Config) (*Vault, error) {
 	if err != nil {
 		return nil, fmt.Errorf("this node's identity key: %w", err)
 	}
-	v.Authority = &Authority{identity: identity, plane: v.Control, keys: v.Keys, guard: g, seal: v.Seal, passing: cfg.Passing}
+	v.Authority = &Authority{
+		identity: identity, apiNames: cfg.APINames, plane: v.Control, keys: v.Keys, guard: g, seal: v.Seal, passing: cfg.Passing,
+	}
 	v.Keys.answerPeers()
 	v.Authority.answerPeers()
 	v.Uses.answerPeers()

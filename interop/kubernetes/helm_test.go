@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -108,6 +109,12 @@ func TestTheChartIsValid(t *testing.T) {
 				want = 1
 			}
 			selects(service.Name, service.Spec.Selector, want)
+			settings := all[*corev1.ConfigMap](objects)[0].Data[cmp.Or(service.Spec.Selector[appsv1.StatefulSetPodNameLabel], pods[0].Name)+".yaml"]
+			for _, suffix := range []string{"", ".default", ".default.svc", ".default.svc.cluster.local"} {
+				if name := service.Name + suffix; service.Spec.ClusterIP != corev1.ClusterIPNone && !strings.Contains(settings, "- "+name+"\n") {
+					t.Errorf("api.names lacks %s:\n%s", name, settings)
+				}
+			}
 		}
 		for _, pod := range pods { // the program takes the settings, and misses only the node
 			must(t, os.WriteFile(filepath.Join(s.Dir, "node.yaml"), []byte(all[*corev1.ConfigMap](objects)[0].Data[pod.Name+".yaml"]), 0o600))
@@ -119,6 +126,7 @@ func TestTheChartIsValid(t *testing.T) {
 	for args, want := range map[string]string{
 		"keys --set replicas=2": "replicas", "keys --set replica=3": "replica", "keys --set config.node=n1": "node", "keys --set config.hsm.pin.file=x": "pin",
 		"keys --set restartAfterSeconds=5": "restartAfterSeconds", "keys --set datacenters={a}": "one for each", strings.Repeat("k", 50): "shorter name",
+		"keys --set apiNames.extra={vault:7443}": "extra",
 	} {
 		if said := s.Refuses(t, "helm template "+args+" "+chart); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", args, said)

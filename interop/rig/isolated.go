@@ -54,27 +54,36 @@ func Isolated(t *testing.T, tools ...string) bool {
 	return false
 }
 
+// Settings is the path of the node's settings file.
+func (n Node) Settings() string { return filepath.Join(n.dir, "node.yaml") }
+
 // Configure adds settings to those of each node, and restarts the nodes one by one.
 func (c *Cluster) Configure(t testing.TB, settings func(Node) string, nodes ...Node) {
 	t.Helper()
 	for _, n := range nodes {
-		c.Leader(t)
-		path, pidFile := filepath.Join(n.dir, "node.yaml"), filepath.Join(n.dir, "pid")
-		before, err := os.ReadFile(path)
+		before, err := os.ReadFile(n.Settings())
 		if err == nil {
-			err = os.WriteFile(path, append(before, settings(n)...), 0o600)
+			err = os.WriteFile(n.Settings(), append(before, settings(n)...), 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		pid, _ := os.ReadFile(pidFile) // Signal fails without it
-		n.Signal(t, syscall.SIGTERM)
-		Eventually(t, n.ID+" to restart", func() error {
-			if now, err := os.ReadFile(pidFile); err != nil || string(now) == string(pid) {
-				return fmt.Errorf("its process is %s: %v", now, err)
-			}
-			return nil
-		})
+		c.Restart(t, n)
 	}
+}
+
+// Restart stops a node while all nodes serve, and waits until all serve again.
+func (c *Cluster) Restart(t testing.TB, n Node) {
+	t.Helper()
+	c.Leader(t)
+	pidFile := filepath.Join(n.dir, "pid")
+	pid, _ := os.ReadFile(pidFile) // Signal fails without it
+	n.Signal(t, syscall.SIGTERM)
+	Eventually(t, n.ID+" to restart", func() error {
+		if now, err := os.ReadFile(pidFile); err != nil || string(now) == string(pid) {
+			return fmt.Errorf("its process is %s: %v", now, err)
+		}
+		return nil
+	})
 	c.Leader(t)
 }

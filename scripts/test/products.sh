@@ -16,6 +16,9 @@ signers='default-jdk-headless:jarsigner osslsigncode'
 sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libnss_wrapper.so'
 chromium='chromium libnss3-tools:certutil fonts-dejavu-core:/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf'
 hvac='python3-hvac:/usr/lib/python3/dist-packages/hvac'
+boto3='python3-boto3:/usr/lib/python3/dist-packages/boto3'
+pykmip='python3-pykmip:/usr/lib/python3/dist-packages/kmip'
+haproxy_libraries='liblua5.3-0:/usr/lib/*/liblua5.3.so.0 libopentracing-c-wrapper0:/usr/lib/*/libopentracing-c-wrapper.so.0'
 ceph_libraries='python3-rados:/usr/lib/python3/dist-packages/rados.*.so librgw2:/usr/lib/*/librgw.so.2 libaio1:/usr/lib/*/libaio.so.1'
 ceph_libraries+=' libfuse2:/usr/lib/*/libfuse.so.2 libleveldb1d:/usr/lib/*/libleveldb.so.1d libpmem1:/usr/lib/*/libpmem.so.1'
 ceph_libraries+=' libboost-filesystem1.74.0:/usr/lib/*/libboost_filesystem.so.1.74.0'
@@ -73,7 +76,7 @@ part cosign "an image (cosign), a Debian package, a jar and a Windows program ar
   covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
   package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
-  install="jq python3-pykmip:/usr/lib/python3/dist-packages/kmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
+  install="jq $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
 part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" slice=28 \
   package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
@@ -81,7 +84,10 @@ part sops "SOPS keeps secrets in a git repository" slice=26 \
   package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
 part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" slice=12 \
   package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws-kms aws-xks" covers="$aws" \
-  install="jq iproute2:ip awscli:/usr/bin/aws python3-boto3:/usr/lib/python3/dist-packages/boto3"
+  install="jq iproute2:ip awscli:/usr/bin/aws $boto3"
+part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" slice=12 \
+  package=interop/balancer pages="load-balancer" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
+  covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/members/hosts"
 part aws-sops "SOPS encrypts through the AWS KMS API" slice=26 \
   package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
 part aws-cosign "cosign signs through the AWS KMS API" slice=25 \

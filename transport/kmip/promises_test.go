@@ -164,6 +164,27 @@ func TestANodeThatCannotServeNeverSaysThatThereIsNoKey(t *testing.T) {
 	fails(db)
 }
 
+// TestANodeThatCannotServeRefusesConnections: a client with several hosts tries the next one only if it cannot connect.
+func TestANodeThatCannotServeRefusesConnections(t *testing.T) {
+	c := start(t, "n1", "n2", "n3")
+	db := c.onboard("db", "kmip/db")
+	accepts := func(when string, node fsm.NodeID, want bool) {
+		t.Helper()
+		if _, err := c.tryDial(node, db.certificate); (err == nil) != want {
+			t.Errorf("%s: connecting to %s: %v", when, node, err)
+		}
+	}
+	c.Down("n3")
+	accepts("without a lease", "n3", false)
+	c.Up("n3")
+	accepts("with a lease again", "n3", true)
+	c.Propose(fsm.DrainNode{Node: "n2", Reason: "a test"})
+	accepts("drained", "n2", false)
+	accepts("beside a drained node", "n1", true)
+	c.ok(c.admin.Seal(t.Context(), &vaultpb.SealRequest{Reason: "a test"}))
+	accepts("sealed", "n1", false)
+}
+
 func TestFilters(t *testing.T) {
 	db := start(t).onboard("db", "kmip/db")
 	key := db.create(name("same"), text("x-tier", "gold"))

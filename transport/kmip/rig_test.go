@@ -52,14 +52,22 @@ func (c cluster) onboard(name, folder string) peer {
 
 func (c cluster) dial(node fsm.NodeID, certificate tls.Certificate) peer {
 	c.t.Helper()
+	p, err := c.tryDial(node, certificate)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return p
+}
+
+func (c cluster) tryDial(node fsm.NodeID, certificate tls.Certificate) (peer, error) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.CA())
 	conn, err := kmipclient.Dial(c.t.Context(), c.Server(node).KMIP, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{certificate}})
 	if err != nil {
-		c.t.Fatal(err)
+		return peer{}, err
 	}
 	c.t.Cleanup(func() { _ = conn.Close() })
-	return peer{conn, c.t, 4, certificate}
+	return peer{conn, c.t, 4, certificate}, nil
 }
 
 // peer is a client that speaks KMIP 1.minor.

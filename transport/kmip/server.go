@@ -32,31 +32,37 @@ type server struct {
 	logins   vaultpb.LoginsClient
 }
 
-// Protocol returns KMIP for a pipeline to serve at a listener.
-func Protocol(p *pipeline.Pipeline, l net.Listener) pipeline.Protocol {
+// Protocol returns KMIP for a pipeline to serve at a listener. New connections are refused while ready returns an error.
+func Protocol(p *pipeline.Pipeline, l net.Listener, ready func() error) pipeline.Protocol {
 	s := &server{p, vaultpb.NewObjectsClient(p.Client()), vaultpb.NewKeysClient(p.Client()), vaultpb.NewLoginsClient(p.Client())}
-	return pipeline.Protocol{Name: "kmip", Listener: l, Serve: s.serve}
+	return pipeline.Protocol{Name: "kmip", Listener: l, Ready: ready, Serve: s.serve}
 }
 
+// serve lets requests under way finish for a moment after ctx ends: a client cannot tell whether an interrupted Create took effect.
 func (s *server) serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	requests, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
 	var conns sync.WaitGroup
-	defer conns.Wait()
 	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() { // the pipeline's listener fails only when it is closed
 		conns.Go(func() {
 			defer func() { _ = conn.Close() }()
-			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			s.converse(pipeline.ConnContext(ctx, conn), conn)
+			defer context.AfterFunc(requests, func() { _ = conn.Close() })()
+			s.converse(pipeline.ConnContext(requests, conn), ctx, conn)
 		})
 	}
+	defer time.AfterFunc(pipeline.StopTimeout, abort).Stop()
+	conns.Wait()
 	return nil
 }
 
 // converse answers requests until the connection ends, or can no longer be trusted to be at the start of a message.
-func (s *server) converse(ctx context.Context, conn net.Conn) {
+// When serving ends, it closes the connection as soon as that is idle.
+func (s *server) converse(ctx, serving context.Context, conn net.Conn) {
 	in := bufio.NewReader(conn)
 	for {
-		if _, err := in.Peek(1); err != nil {
+		keep := context.AfterFunc(serving, func() { _ = conn.Close() })
+		if _, err := in.Peek(1); !keep() || err != nil {
 			return
 		}
 		_ = conn.SetReadDeadline(time.Now().Add(transferTimeout)) // fails only if it is closed, and then so does the read

@@ -67,7 +67,7 @@ func serveUntil(ctx context.Context, server *http.Server, l net.Listener) error 
 		return errors.Join(err, server.Close())
 	case <-ctx.Done():
 	}
-	patience, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	patience, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
 	if server.Shutdown(patience) != nil {
 		_ = server.Close() // the node is stopping either way
@@ -108,7 +108,7 @@ func (s *Pipeline) serveHTTP(route Route, w http.ResponseWriter, r *http.Request
 		return nil
 	})
 	if err != nil {
-		route.Refuse(w, err)
+		route.Refuse(releasing{w, r, s.memory}, err)
 	}
 }
 
@@ -117,6 +117,15 @@ type releasing struct {
 	http.ResponseWriter
 	request *http.Request
 	memory  *memory
+}
+
+// WriteHeader implements http.ResponseWriter. A node that cannot serve ends the connection with its answer. Behind a load balancer, the
+// client's retry would otherwise reuse the connection and reach the same node. Amazon's protocols report an outage as 500.
+func (w releasing) WriteHeader(status int) {
+	if status == http.StatusServiceUnavailable || status == http.StatusInternalServerError {
+		w.Header().Set("Connection", "close")
+	}
+	w.ResponseWriter.WriteHeader(status)
 }
 
 // Write implements http.ResponseWriter.

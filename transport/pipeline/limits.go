@@ -73,8 +73,8 @@ const (
 	idleTimeout  = 10 * time.Minute
 	probeTime    = time.Minute
 	probeTimeout = 20 * time.Second
-	// stopTimeout bounds the wait for calls under way when the node stops.
-	stopTimeout = 3 * time.Second
+	// StopTimeout bounds the wait for calls under way when the node stops.
+	StopTimeout = 3 * time.Second
 	// maxCall bounds a call from its headers on, the arrival of its message included, whatever deadline the client sets.
 	maxCall = 2 * time.Minute
 	// maxBackup is that bound for an administrator who takes a backup, which may be gigabytes over a slow line.

@@ -84,7 +84,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	maps.Copy(s.door.methods, api.Methods)
 	s.refusals = refusal.New(cfg.Logger, "api")
 	s.refusals.Also = func(remote net.Addr, purpose string, err error) {
-		if !errors.Is(err, errHungUp) {
+		if !errors.Is(err, errHungUp) && !errors.Is(err, errNotReady) { // neither says anything against the peer
 			s.door.record.RefuseConnection("api", remote, purpose, err)
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 		} else if protocol.Listener != nil {
 			own := s.greeter(nil, map[string]*handover{"": l})
 			own.config.DynamicRecordSizingDisabled = true // some clients take one TLS record for one message
-			all.Go(func() error { return own.greetAt(ctx, p, protocol.Listener) })
+			all.Go(func() error { return own.greetAt(ctx, p, protocol) })
 		}
 		all.Go(func() error {
 			defer l.close()
@@ -162,7 +162,7 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 	all.Go(func() error {
 		<-ctx.Done()
 		s.stop()
-		defer time.AfterFunc(stopTimeout, rpc.Stop).Stop()
+		defer time.AfterFunc(StopTimeout, rpc.Stop).Stop()
 		rpc.GracefulStop()
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -19,6 +20,9 @@ type Protocol struct {
 	ALPN []string
 	// Listener is a port of its own, for clients that cannot choose by ALPN. It may be nil. The pipeline closes it.
 	Listener net.Listener
+	// Ready says why the node cannot serve the protocol. While it returns an error, Listener's new connections are closed before the
+	// handshake, because some clients try their next host only if they cannot connect. It may be nil.
+	Ready func() error
 	// Serve accepts connections whose TLS handshake is over. When ctx ends it closes l and its connections, and returns nil.
 	Serve func(ctx context.Context, l net.Listener) error
 
@@ -96,7 +100,11 @@ func (h *handover) Addr() net.Addr { return h.addr }
 const acceptPause = 100 * time.Millisecond
 
 // greetAt makes the handshakes at a protocol's own port until ctx ends. At the API's port, gRPC's server calls the greeter.
-func (g greeter) greetAt(ctx context.Context, p *port, l net.Listener) error {
+func (g greeter) greetAt(ctx context.Context, p *port, protocol Protocol) error {
+	l := protocol.Listener
+	if protocol.Ready != nil {
+		l = whileReady{l, protocol, g.refused}
+	}
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	var greetings sync.WaitGroup
 	defer greetings.Wait()
@@ -116,5 +124,30 @@ func (g greeter) greetAt(ctx context.Context, p *port, l net.Listener) error {
 		default:
 			time.Sleep(acceptPause)
 		}
+	}
+}
+
+var errNotReady = errors.New("the node cannot serve")
+
+// whileReady is a protocol's listener that closes new connections while the protocol is not ready.
+type whileReady struct {
+	net.Listener
+	protocol Protocol
+	refused  func(remote net.Addr, purpose string, err error)
+}
+
+// Accept implements net.Listener.
+func (l whileReady) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		why := l.protocol.Ready()
+		if why == nil {
+			return conn, nil
+		}
+		l.refused(conn.RemoteAddr(), l.protocol.Name, fmt.Errorf("%w: %w", errNotReady, why))
+		_ = conn.Close()
 	}
 }

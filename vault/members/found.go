@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"net"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -23,6 +21,7 @@ type Description struct {
 	Datacenter  string
 	ClusterAddr string
 	APIAddr     string
+	APINames    []string // further names for its certificate
 	Witness     bool
 	Software    string // release of the program
 }
@@ -41,33 +40,16 @@ func (d Description) Describe(t hsm.Token) (fsm.Node, error) {
 	}, nil
 }
 
-// Certify signs what a node shows to clients.
-func Certify(by *pki.Authority, cluster string, n fsm.Node, now time.Time) (*x509.Certificate, error) {
+// Certify signs what a node shows to clients. The certificate is for the hosts of the node's addresses, and for apiNames.
+func Certify(by *pki.Authority, cluster string, n fsm.Node, now time.Time, apiNames ...string) (*x509.Certificate, error) {
+	if err := ValidAPINames(apiNames); err != nil {
+		return nil, fmt.Errorf("%w: the names of node %s: %w", control.ErrInvalid, n.ID, err)
+	}
 	key, err := x509.ParsePKIXPublicKey(n.IdentityKey)
 	if err != nil {
 		return nil, fmt.Errorf("the identity key of node %s: %w", n.ID, err)
 	}
-	return by.IssueNode(pki.ID{Cluster: cluster, Role: string(fsm.RoleNode), Name: string(n.ID)}, key, hosts(n), now)
-}
-
-// Names reports whether a certificate is for the names under which a node is called now.
-func Names(c *x509.Certificate, n fsm.Node) bool {
-	all := hosts(n)
-	return len(c.DNSNames)+len(c.IPAddresses) == len(all) && !slices.ContainsFunc(all, func(h string) bool { return c.VerifyHostname(h) != nil })
-}
-
-// hosts are the names under which a node can be called.
-func hosts(n fsm.Node) []string {
-	var all []string
-	for _, addr := range []string{n.APIAddr, n.ClusterAddr} {
-		if host, _, err := net.SplitHostPort(addr); err == nil && !slices.Contains(all, host) {
-			all = append(all, host)
-		}
-	}
-	if slices.Contains(all, "127.0.0.1") && !slices.Contains(all, "localhost") { // browsers use no security key at an address
-		all = append(all, "localhost")
-	}
-	return all
+	return by.IssueNode(pki.ID{Cluster: cluster, Role: string(fsm.RoleNode), Name: string(n.ID)}, key, hosts(n, apiNames...), now)
 }
 
 // Founding is a new cluster on its first node.
@@ -103,7 +85,7 @@ func Found(d Description, t hsm.Token, dev bool, admin Administrator, now time.T
 		return Founding{}, nil, err
 	}
 	n.JoinedAt = fsm.TimeOf(now)
-	node, err := Certify(ca, id, n, now)
+	node, err := Certify(ca, id, n, now, d.APINames...)
 	if err != nil {
 		return Founding{}, nil, err
 	}

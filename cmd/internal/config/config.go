@@ -38,7 +38,7 @@ type Config struct {
 	// DataDir holds everything that the node stores. Use a local disk. It is created with mode 0700. Required.
 	DataDir string `yaml:"data_dir"`
 	// API is the address that clients call. Required.
-	API Endpoint `yaml:"api"`
+	API API `yaml:"api"`
 	// KMIP is the port for KMIP clients, such as databases and storage. Without it the node does not serve KMIP.
 	KMIP KMIP `yaml:"kmip"`
 	// AllowTLS12 lets clients of the API and KMIP ports use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false, which requires
@@ -344,7 +344,8 @@ func Parse(b []byte) (Config, error) {
 	if c.Backup.Directory != "" && c.Backup.Keep == 0 {
 		c.Backup.Keep = defaultKeep
 	}
-	for _, e := range []*Endpoint{&c.API, &c.Cluster, &c.Gossip, &c.Tang} {
+	c.API.Advertise = cmp.Or(c.API.Advertise, c.API.Bind)
+	for _, e := range []*Endpoint{&c.Cluster, &c.Gossip, &c.Tang} {
 		if e.Advertise == "" {
 			e.Advertise = e.Bind
 		}
@@ -373,7 +374,7 @@ func (c Config) validate() error {
 	errs := []error{
 		fieldError("node", fsm.ValidNodeID(c.Node)),
 		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(), c.KMIP.validate(c),
-		endpoint("api", c.API, true), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
+		c.API.validate(), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
 		endpoint("tang", c.Tang, false), hostCertificates(c.HostCertificates),
 		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", cmp.Or(c.Network, "lan"), "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),

@@ -43,7 +43,7 @@ func TestDefaults(t *testing.T) {
 	}
 	want := config.Config{
 		Node: "n1", Datacenter: "dc1", DataDir: "data", Seal: "peers",
-		API:     config.Endpoint{Bind: "127.0.0.1:7443", Advertise: "127.0.0.1:7443"},
+		API:     config.API{Bind: "127.0.0.1:7443", Advertise: "127.0.0.1:7443"},
 		Cluster: config.Endpoint{Bind: "127.0.0.1:7444", Advertise: "127.0.0.1:7444"},
 		HSM:     config.HSM{Type: "soft", PIN: config.PIN{File: "token.pin"}}, Log: config.Log{Level: "info", Format: "json"},
 	}
@@ -63,7 +63,7 @@ func TestExample(t *testing.T) {
 	}
 	want := config.Config{
 		Node: "n1", Datacenter: "fra1", PreferLeader: true, DataDir: filepath.Join(dir, "data"), Seal: "ceremony", Network: "lan",
-		API:     config.Endpoint{Bind: "0.0.0.0:7443", Advertise: "n1.vault.example:7443"},
+		API:     config.API{Bind: "0.0.0.0:7443", Advertise: "n1.vault.example:7443", Names: []string{"vault.example", "192.0.2.10"}},
 		KMIP:    config.KMIP{Bind: "0.0.0.0:5696"},
 		Cluster: config.Endpoint{Bind: "0.0.0.0:7444", Advertise: "n1.vault.example:7444"},
 		Gossip:  config.Endpoint{Bind: "0.0.0.0:7445", Advertise: "192.0.2.11:7445"},

@@ -13,6 +13,7 @@ type Draft struct {
 	Witness                     bool
 	DataDir, PINFile, BackupDir string
 	API, Cluster, Gossip        Endpoint
+	APINames                    []string
 	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.
 	Module, Token string
 }

@@ -13,7 +13,7 @@ import (
 func (c Config) Member() members.Description {
 	return members.Description{
 		ID: fsm.NodeID(c.Node), Datacenter: c.Datacenter, ClusterAddr: c.Cluster.Advertise, APIAddr: c.API.Advertise,
-		Witness: c.Witness, Software: version.String(),
+		APINames: c.API.Names, Witness: c.Witness, Software: version.String(),
 	}
 }
 

@@ -113,7 +113,7 @@ func TestConfigurations(t *testing.T) {
 				must(t, err)
 				want := config.Config{
 					Node: p.ID, Datacenter: "dev", DataDir: filepath.Dir(l.membership(p.ID)), Seal: "peers",
-					API: config.Endpoint{Bind: p.API, Advertise: p.API}, Cluster: config.Endpoint{Bind: p.Cluster, Advertise: p.Cluster},
+					API: config.API{Bind: p.API, Advertise: p.API}, Cluster: config.Endpoint{Bind: p.Cluster, Advertise: p.Cluster},
 					Gossip: config.Endpoint{Bind: p.Gossip, Advertise: p.Gossip}, Peers: map[string]string{other.ID: other.Cluster},
 					HSM: config.HSM{Type: "soft", PIN: config.PIN{File: l.secret(p.ID + ".pin")}}, Log: config.Log{Level: "info", Format: "text"},
 				}

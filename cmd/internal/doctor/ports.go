@@ -37,7 +37,7 @@ type port struct {
 }
 
 func (c *checkup) ports() []port {
-	all := []port{{"api", c.cfg.API, false, "h2"}, {"cluster", c.cfg.Cluster, false, "conclave-raft/1"}}
+	all := []port{{"api", c.cfg.API.Endpoint(), false, "h2"}, {"cluster", c.cfg.Cluster, false, "conclave-raft/1"}}
 	if c.cfg.Gossip.Bind != "" {
 		all = append(all, port{"gossip", c.cfg.Gossip, true, ""})
 	}

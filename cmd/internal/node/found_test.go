@@ -43,7 +43,7 @@ func newPlace(t testing.TB) *place {
 	dir := t.TempDir()
 	p := &place{t: t, out: filepath.Join(dir, "out"), cfg: config.Config{
 		Node: "n1", DataDir: filepath.Join(dir, "data"), HSM: config.HSM{Type: "soft", PIN: config.PIN{File: filepath.Join(dir, "pin")}},
-		API: config.Endpoint{Bind: "127.0.0.1:1", Advertise: "127.0.0.1:1"}, Cluster: config.Endpoint{Bind: "127.0.0.1:2", Advertise: "127.0.0.1:2"},
+		API: config.API{Bind: "127.0.0.1:1", Advertise: "127.0.0.1:1"}, Cluster: config.Endpoint{Bind: "127.0.0.1:2", Advertise: "127.0.0.1:2"},
 	}}
 	p.write(p.cfg.HSM.PIN.File, "quiet river lantern copper\n")
 	return p

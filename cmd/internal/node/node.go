@@ -287,8 +287,8 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	}
 	cfg.Shortening = n.shortening()
 	cfg.CacheKeys = n.cfg.HSM.CacheKeys
-	cfg.TangAddr = n.cfg.Tang.Advertise
 	cfg.Datacenter, cfg.Network = n.cfg.Datacenter, n.network
+	cfg.TangAddr, cfg.APINames = n.cfg.Tang.Advertise, n.cfg.API.Names
 	n.alerts = n.newAlerts()
 	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there

@@ -55,6 +55,7 @@ type world struct {
 	witness fsm.NodeID
 
 	webhooks map[fsm.NodeID][]config.Webhook
+	apiNames []string
 
 	persistent, peers bool // the setting seal; else it is ceremony
 	dev               bool // the cluster is marked so: its classes take keys without hardware
@@ -136,8 +137,9 @@ func (w *world) config(id fsm.NodeID) config.Config {
 	}
 	return config.Config{
 		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal,
-		API: config.Endpoint{Bind: name + ":2", Advertise: name + ":2"}, Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
-		Backup: w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
+		API:     config.API{Bind: name + ":2", Advertise: name + ":2", Names: w.apiNames},
+		Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
+		Backup:  w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
 }
 

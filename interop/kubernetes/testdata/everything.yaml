@@ -22,3 +22,4 @@ podAnnotations: {example.com/team: security}
 extraVolumes: [{name: backup, persistentVolumeClaim: {claimName: backup}}]
 extraVolumeMounts: [{name: backup, mountPath: /backup}]
 kmip: {enabled: true}
+apiNames: {extra: [vault.example.com, 192.0.2.10, "2001:db8::1"]}

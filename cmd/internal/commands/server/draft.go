@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -51,6 +52,7 @@ func (d *draftFlags) register(cmd *cobra.Command) {
 	f.StringVar(&d.values.BackupDir, "backup-dir", "", "`directory` for daily backups, outside the data directory")
 	f.StringVar(&d.values.Module, "pkcs11-module", "", "`path` of a PKCS #11 library, to use a device instead of the embedded token")
 	f.StringVar(&d.values.Token, "pkcs11-token", "", "`label` of the token on that device")
+	listflag.Var(f, &d.values.APINames, "api-names", "further DNS `names` and IPs for the node's certificate, such as a load balancer's")
 	d.network.register(f)
 	d.flags = f
 	cmd.Flags().AddFlagSet(f)
@@ -136,7 +138,7 @@ func (d *draftFlags) write() error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(canListen("--api", cfg.API), canListen("--cluster", cfg.Cluster)); err != nil {
+	if err := cmp.Or(canListen("--api", cfg.API.Endpoint()), canListen("--cluster", cfg.Cluster)); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(d.path()), 0o700); err != nil {

@@ -39,6 +39,7 @@ func TestDraftedSettings(t *testing.T) {
 		"are both":                         {"--cluster", free.Addrs[0]},
 		"without a port":                   {"--advertise", "localhost:1"},
 		"node:":                            {"--node", "a\nb: c"},
+		`api.names: "vault:1"`:             {"--api-names", "vault:1"},
 		"hsm.pkcs11.module":                {"--pkcs11-token", "vault"},
 		"not a directory":                  {"--backup-dir", filepath.Join(file, "b")},
 	} {
@@ -48,8 +49,11 @@ func TestDraftedSettings(t *testing.T) {
 		}
 	}
 	for range 2 {
-		cfg, err := load("--advertise", "::1")
+		cfg, err := load("--advertise", "::1", "--api-names", "vault.example,::2")
 		must(t, err)
+		if got := strings.Join(cfg.Member().APINames, " "); got != "vault.example ::2" {
+			t.Errorf("api.names: %s", got)
+		}
 		if cfg.Node != "null" || cfg.HSM.PIN.File != filepath.Join(dir, "n1.pin") || !strings.HasPrefix(cfg.API.Advertise, "[::1]:") {
 			t.Errorf("%+v", cfg)
 		}

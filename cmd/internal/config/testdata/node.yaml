@@ -18,6 +18,8 @@ data_dir: data
 api:
   bind: 0.0.0.0:7443
   advertise: n1.vault.example:7443
+  # Further names for the certificate, such as those of a load balancer.
+  names: [vault.example, 192.0.2.10]
 # true: clients may also use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false.
 allow_tls12: false
 # Where KMIP clients call. Without it the node does not serve KMIP.

@@ -15,6 +15,17 @@ data:
   {{- $host := printf "%s.%s" $pod (include "conclave.domain" $) }}
   {{- $own := dict "node" $pod "data_dir" "/var/lib/conclave/data" "hsm" (dict "pin" (dict "file" "/run/conclave/pin")) }}
   {{- $_ := set $own "api" (dict "bind" ":7443" "advertise" (printf "%s:7443" $host)) }}
+  {{- if ($.Values.apiNames).enabled }}
+  {{- $names := list }}
+  {{- range $service := ternary (list $name $pod) (list $name) $.Values.nodeServices.enabled }}
+  {{- $short := printf "%s.%s" $service $.Release.Namespace }}
+  {{- $names = concat $names (list $service (printf "%s.svc" $short) (printf "%s.svc.%s" $short $.Values.clusterDomain)) }}
+  {{- if not (regexMatch "^[0-9]+$" $.Release.Namespace) }}{{/* a DNS name cannot end in a number */}}
+  {{- $names = append $names $short }}
+  {{- end }}
+  {{- end }}
+  {{- $_ := set $own.api "names" (concat $names ($.Values.apiNames.extra | default list)) }}
+  {{- end }}
   {{- $_ := set $own "cluster" (dict "bind" ":7444" "advertise" (printf "%s:7444" $host)) }}
   {{- if ($.Values.kmip).enabled }}
   {{- $_ := set $own "kmip" (dict "bind" ":5696") }}
