@@ -94,14 +94,27 @@ func TestAWriteCostsWhatDistanceDemands(t *testing.T) {
 	}
 }
 
+// TestWritersDoNotWaitForEachOther: with one message at a time, 32 callers would get at most 200 writes a second.
 func TestWritersDoNotWaitForEachOther(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.acrossSites(threeSites)
+		var delay atomic.Int64
+		w.stop("n2")
+		w.nodes["n2"].storage.Logs = slowLogs{w.nodes["n2"].storage.Logs, &delay}
+		w.start("n2")
+		time.Sleep(5 * time.Second)
 		ws := w.writers(w.nodes["n1"], 32, 500)
 		defer ws.stop()
-		if rate := ws.rate(2 * time.Second); rate < 360 {
-			t.Errorf("%d writes a second; the limit is 400", rate)
+		for _, c := range []struct {
+			disk time.Duration // one write of the nearest follower
+			rate int
+		}{{0, 380}, {4 * time.Millisecond, 300}, {10 * time.Millisecond, 230}} {
+			delay.Store(int64(c.disk))
+			time.Sleep(time.Second)
+			if rate := ws.rate(2 * time.Second); rate < c.rate {
+				t.Errorf("%d writes a second with a disk that takes %s, want %d", rate, c.disk, c.rate)
+			}
 		}
 	})
 }
@@ -119,6 +132,7 @@ func TestBulkWritesLeaveEverySiteServing(t *testing.T) {
 		"many small entries": {threeSites, nil, 120, 500, 1300},
 		"thin links":         {threeSites, []string{"n2", "n3"}, 48, 8000, 25},
 		"one thin link":      {metro, []string{"n3"}, 48, 8000, 25},
+		"many callers":       {threeSites, []string{"n3"}, 200, 8000, 25},
 		"large entries":      {threeSites, []string{"n3"}, 1, 128 << 10, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,14 +147,15 @@ func TestBulkWritesLeaveEverySiteServing(t *testing.T) {
 				defer w.serving("n1", "n2", "n3")()
 				ws, began := w.writers(w.nodes["n1"], c.callers, c.size), time.Now()
 				defer ws.stop()
+				light := w.writers(w.nodes["n1"], 1, 500)
+				defer light.stop()
 				for time.Since(began) < 12*time.Second {
 					time.Sleep(time.Second)
-					w.restrict(2*time.Second, "n1")
+					w.restrict(3*time.Second, "n1")
 				}
-				rate, slowest := int(float64(ws.written.Load())/time.Since(began).Seconds()), time.Duration(ws.slowest.Load())
-				t.Logf("%d writes a second; the slowest took %s", rate, slowest)
-				if rate < c.rate || slowest > 4*time.Second {
-					t.Errorf("want at least %d a second, and none slower than 4 s", c.rate)
+				rate, slowest := int(float64(ws.written.Load())/time.Since(began).Seconds()), time.Duration(light.slowest.Load())
+				if rate < c.rate || slowest > 2*time.Second {
+					t.Errorf("%d bulk writes a second, want %d; another caller's slowest write took %s", rate, c.rate, slowest)
 				}
 			})
 		})
@@ -168,6 +183,22 @@ func TestAnAbsentFollowerThrottlesNobody(t *testing.T) {
 		w.within(time.Minute, "n3 has caught up", func() bool { return w.nodes["n3"].reg.applied()+30 > leader.reg.applied() })
 		if slowest := time.Duration(ws.slowest.Load()); slowest > 2*time.Second {
 			t.Errorf("a write took %s", slowest)
+		}
+	})
+}
+
+// TestASmallWriteWaitsOnlySoLong, even if the follower then falls behind.
+func TestASmallWriteWaitsOnlySoLong(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(t *testing.T, w *world) {
+		w.acrossSites(threeSites)
+		leader := w.nodes["n1"]
+		w.net.Limit("n1", "n3", 2_000_000)
+		ws := w.writers(leader, 600, 2000)
+		defer ws.stop()
+		time.Sleep(6 * time.Second)
+		if slowest := time.Duration(ws.slowest.Load()); slowest < 2*time.Second || slowest > 3*time.Second {
+			t.Errorf("the slowest write took %s", slowest)
 		}
 	})
 }

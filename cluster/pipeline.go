@@ -3,18 +3,17 @@ package cluster
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 const (
-	// messagesPerRoundTrip spaces the messages with entries. A write waits for a small part of a round trip, and the follower's disk gets
-	// batches.
-	messagesPerRoundTrip = 16
-	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries. The first is little more than a round
-	// trip's worth, so that a follower with a slow disk gets larger messages and not a longer queue.
-	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 4, 3 * messagesPerRoundTrip
+	// messagesPerRoundTrip is the highest rate of messages with entries: see gap.
+	messagesPerRoundTrip = 32
+	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries.
+	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 8, 2 * messagesPerRoundTrip
 	// raftInFlight is so large that the library's own queues never fill. Blocking on them is what deadlocks its pipeline.
 	raftInFlight = pipelineAppends + pipelineNotices + 2
 )
@@ -38,6 +37,7 @@ type pipeline struct {
 	answers          chan raft.AppendFuture
 	failed, closed   chan struct{}
 
+	took    atomic.Int64 // how long the last answer to entries took
 	start   sync.Once
 	running sync.WaitGroup
 }
@@ -133,11 +133,18 @@ func (p *pipeline) send(next raft.AppendEntriesRequest) {
 		}
 		if more {
 			select {
-			case <-time.After(roundTrip / messagesPerRoundTrip):
+			case <-time.After(p.gap(roundTrip)):
 			case <-p.closed:
 			}
 		}
 	}
+}
+
+// gap is the pause after a message with entries, in which the next batch gathers. It grows with the time that messages spend in a queue,
+// so that a follower with a slow disk gets fewer and larger ones.
+func (p *pipeline) gap(roundTrip time.Duration) time.Duration {
+	queued := time.Duration(p.took.Load()) - roundTrip
+	return max(roundTrip/messagesPerRoundTrip, min(queued, roundTrip)/3)
 }
 
 func (p *pipeline) window(entries bool) chan struct{} {
@@ -174,7 +181,10 @@ func (p *pipeline) receive() {
 			if f.Error() == nil && p.transport.accept(p.to, f.Request(), f.Response()) == nil {
 				answer = f
 			}
-			<-p.window(len(f.Request().Entries) > 0)
+			entries := len(f.Request().Entries) > 0
+			if <-p.window(entries); entries {
+				p.took.Store(int64(time.Since(f.Start())))
+			}
 		case <-p.failed:
 		case <-p.closed:
 			return

@@ -20,8 +20,10 @@ const (
 	// stallTime is for how long, beyond two round trips, a follower may make no progress and still hold writers back. It outlasts a
 	// retransmission, because the entries of even a short moment without a limit can take a thin link many seconds.
 	stallTime = time.Second
-	// maxThrottle bounds the delay of one write, so that no follower can stop the cluster's writes.
-	maxThrottle = 2500 * time.Millisecond
+	// Writes up to smallWrite, such as a symmetric key or a wallet's signature, go before larger ones. Even hundreds of them fit a thin link
+	// within maxSmallDelay. Both delays are bounded, so that no follower can stop the cluster's writes.
+	smallWrite                   = 2 << 10
+	maxSmallDelay, maxLargeDelay = 2500 * time.Millisecond, 10 * time.Second
 	// maxOwed bounds the entries that are remembered for one follower. So many are far beyond any window that matters.
 	maxOwed = 8192
 )
@@ -35,7 +37,7 @@ type throttle struct {
 	term     uint64
 	backlogs map[NodeID]*backlog // in that term
 	admitted int                 // bytes of the writes that were let through, and have not ended
-	waiting  []*throttled        // the earliest is first
+	waiting  []*throttled        // in the order of admission
 }
 
 type throttled struct {
@@ -67,18 +69,27 @@ type receipt struct {
 	size int
 }
 
-// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on, for 2.5 s at most. A
-// leader calls it before Propose for writes that can wait, never for a restriction, and calls done when the write has ended. The only error
-// is that of ctx.
+// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on. A leader calls it before
+// Propose for writes that can wait, never for a restriction, and calls done when the write has ended. The only error is that of ctx.
 func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) {
 	t := &n.throttle
 	w := &throttled{size: size, admitted: make(chan struct{})}
-	t.change(func() { t.waiting = append(t.waiting, w) })
+	limit := maxLargeDelay
+	t.change(func() {
+		at := len(t.waiting)
+		if size <= smallWrite {
+			limit = maxSmallDelay
+			if large := slices.IndexFunc(t.waiting, func(w *throttled) bool { return w.size > smallWrite }); large >= 0 {
+				at = large
+			}
+		}
+		t.waiting = slices.Insert(t.waiting, at, w)
+	})
 	done = func() { t.change(func() { t.admitted -= size }) }
 	select {
 	case <-w.admitted:
 		return done, nil
-	case <-time.After(maxThrottle):
+	case <-time.After(limit):
 	case <-ctx.Done():
 	}
 	t.change(func() {

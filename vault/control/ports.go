@@ -14,7 +14,7 @@ import (
 type Proposer interface {
 	// Propose commits an entry; on the leader only. The response is what the state machine returned.
 	Propose(ctx context.Context, entry []byte) (response any, err error)
-	// Throttle delays a write of so many bytes while a serving node is falling behind, for a few seconds at most. The caller calls done
+	// Throttle delays a write of so many bytes while a serving node is falling behind, for ten seconds at most. The caller calls done
 	// when the write has ended. The only error is that of ctx.
 	Throttle(ctx context.Context, size int) (done func(), err error)
 	// Forward hands a proposal to the leader's handler (Plane.HandlePeer), wherever the leader is.
