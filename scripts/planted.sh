@@ -2,7 +2,7 @@
 # Shows that our checks can fail: plants faults in the program, and requires that the check for each one catches it.
 # The checkout is never changed, and the product has no tag or flag that turns a rule off.
 #
-#   ./scripts/planted.sh campaign [FLAG…]   four rules of revocation and audit are removed; the flags go to the fault campaign
+#   ./scripts/planted.sh campaign [FLAG…]   five rules of revocation and audit are removed; the flags go to the campaign of processes
 #   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
 #   ./scripts/planted.sh raft               the guard against two leaders in one term is removed
 #   ./scripts/planted.sh check              only checks that each fault can still be planted
@@ -39,6 +39,8 @@ remove_rules() {
     's/^\t\tg\.leaves\(ctx, req, v\)$/if planted != "no-batch-check" || req.count == 0 { & }/' \
     's/^\tv, err := g\.checkAgain\(ctx, req, first\)$/if planted == "no-batch-check" \&\& req.count > 0 { return first, nil }; &/'
   edit vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
+  # A new leader waits only for the lease length of its own setting.
+  edit cluster/lease/length.go 's/^\tt\.lengths = l$/&; if planted == "own-lease-length" \&\& l.Agreed == nil { return }/'
 }
 
 # Heartbeats bypass raft's main loop again. The campaign's faults almost never order the messages as this needs, so a staged test does.
@@ -101,6 +103,14 @@ attack() {
   caught "$1" '^violations: [1-9]'
 }
 
+# simulate NAME KIND runs one kind of the campaign in virtual time. The scheduler decides who leads, so it may take more than one round.
+simulate() {
+  local test=TestNothingIsReleasedAgainstAnAcknowledgedRestriction
+  go test -vet=off -c -overlay "$work/overlay.json" -o "$work/$1" ./cmd/internal/node
+  fails "$work/$1" -test.run "^$test\$/^$2\$" -test.count 10 -test.failfast
+  caught "$1" 'released a result .* against the restriction'
+}
+
 case ${1:-} in
   campaign)
     build "$work"
@@ -109,6 +119,7 @@ case ${1:-} in
     attack no-second-check "a node paused at work" "${@:2}"
     attack no-batch-check "a node paused at work" "${@:2}"
     attack no-durable-record "a node killed" "${@:2}"
+    simulate own-lease-length unequal_settings
     ;;
   raft)
     allow_two_leaders

@@ -67,8 +67,9 @@ part upgrade "a cluster of the last release is upgraded node by node under load,
   programs=./cmd/conclave suites=./cmd/e2e/upgrade files="$releases" pages=upgrade
 part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
-part planted "the fault campaign catches four programs that lack a rule" tier=changed slice=5 \
-  covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' files='scripts/planted\.sh'
+part planted "the fault campaigns catch five programs that lack a rule" tier=changed slice=5 \
+  covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' \
+  files='scripts/planted\.sh cmd/internal/node/(campaign|faults|terrain)_test\.go'
 part_planted() { ./scripts/planted.sh campaign; }
 
 part two-leaders "a staged election catches a program that can elect two leaders in one term" tier=changed slice=5 \

@@ -82,7 +82,7 @@ func TestEqualSeedsGiveEqualOperations(t *testing.T) {
 	}
 	t.Parallel()
 	run := func(seed uint64) (steps map[string][]string) {
-		inWorld(t, func(w *world) { steps = runCampaign(w, seed, 3, 30*time.Second).script.steps })
+		inWorld(t, func(w *world) { steps = runCampaign(w, seed, terrain{size: 3}, 30*time.Second).script.steps })
 		return steps
 	}
 	agree := func(a, b []string) bool { n := min(len(a), len(b)); return slices.Equal(a[:n], b[:n]) }

@@ -25,14 +25,15 @@ import (
 
 // campaign is signers on every node, officers who restrict and lift without pause, and faults, all at once.
 type campaign struct {
-	w      *world
-	seed   uint64
-	script script
-	o      *oracle
-	ctx    context.Context
-	user   atomic.Pointer[policy.Principal]
-	tried  atomic.Uint64
-	faults atomic.Uint64
+	w       *world
+	terrain terrain
+	seed    uint64
+	script  script
+	o       *oracle
+	ctx     context.Context
+	user    atomic.Pointer[policy.Principal]
+	tried   atomic.Uint64
+	faults  atomic.Uint64
 
 	all     sync.WaitGroup
 	members membershipFaults
@@ -40,6 +41,7 @@ type campaign struct {
 	stunned atomic.Bool // some state machine stands still
 	length  time.Duration
 	met     tally
+	leaders leaders
 }
 
 const (
@@ -116,9 +118,10 @@ func (c actor) lazyDisk(*os.File) error {
 }
 
 // runCampaign makes a cluster and runs everything for a time.
-func runCampaign(w *world, seed uint64, size int, length time.Duration) *campaign {
+func runCampaign(w *world, seed uint64, on terrain, length time.Duration) *campaign {
 	w.t.Helper()
-	c := &campaign{w: w, seed: seed, o: newOracle(), length: length}
+	c := &campaign{w: w, terrain: on, seed: seed, o: newOracle(), length: length, leaders: leaders{}}
+	c.configure()
 	clocks := c.shared("clocks")
 	w.tune = func(cfg *cluster.Config) {
 		clocks.unruly(cfg)
@@ -126,7 +129,7 @@ func runCampaign(w *world, seed uint64, size int, length time.Duration) *campaig
 		cfg.Lease.Available = brief
 	}
 	w.alter, w.disk = c.shared("devices").watch, c.shared("disks").lazyDisk
-	first := w.unsealed(size)
+	first := w.unsealed(on.size)
 	w.durableClass(first, "dear")
 	w.strictClass(first, "careful")
 	for i := range campaignKeys {
@@ -144,8 +147,8 @@ func runCampaign(w *world, seed uint64, size int, length time.Duration) *campaig
 		w.must(err)
 	}
 	c.run()
-	w.t.Logf("%s: %d operations, %d released, %d acknowledgements, %d faults, %d times a node left and came: %s", length,
-		c.tried.Load(), c.o.released(), c.o.acks(), c.faults.Load(), c.members.rounds.Load(), &c.met)
+	w.t.Logf("%s: %d operations, %d released, %d acknowledgements, %d faults, %d terms, %d times a node left and came: %s", length,
+		c.tried.Load(), c.o.released(), c.o.acks(), c.faults.Load(), len(c.leaders), c.members.rounds.Load(), &c.met)
 	return c
 }
 
@@ -178,9 +181,12 @@ func (c *campaign) run() {
 	c.all.Go(func() { c.as("officer of the pulse").suspendAndResume(pulseKey) })
 	for name, f := range map[string]func(actor){
 		"certificates": actor.employAndDismiss, "users": actor.dropAndWelcome, "budget": actor.spendAndGrant,
-		"classes": actor.changeClasses, "seal": actor.guardTheSeal, "faults": actor.disturb,
+		"classes": actor.changeClasses, "seal": actor.guardTheSeal, "faults": actor.disturb, "leaders": actor.watchLeaders,
 	} {
 		c.all.Go(func() { f(c.as("%s", name)) })
+	}
+	if c.terrain.sites {
+		c.all.Go(c.as("links").keepApart)
 	}
 	for c.pause(c.length); c.tooLittle() && !c.w.t.Failed() && c.pause(time.Second); { // a campaign with bad luck goes on until it says something
 	}
@@ -200,7 +206,7 @@ func (c *campaign) missing() []string {
 		return nil
 	}
 	all := orders
-	for _, f := range faults() {
+	for _, f := range c.terrain.faults() {
 		all = append(all, f.name)
 	}
 	return c.met.missing(all...)
@@ -434,19 +440,25 @@ func (c *campaign) report(t *testing.T, found []release) {
 func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]struct {
-		size       int
-		persistent bool // a restarted node is back with its keys at once
-		length     time.Duration
+		terrain
+		length time.Duration
 	}{
-		"3 nodes":                         {3, false, fullLength},
-		"3 nodes with persistent masters": {3, true, 2 * time.Minute},
-		"5 nodes":                         {5, false, fullLength},
+		"3 nodes":                         {terrain{size: 3}, fullLength},
+		"3 nodes with persistent masters": {terrain{size: 3, persistent: true}, 2 * time.Minute},
+		"5 nodes":                         {terrain{size: 5}, fullLength},
+		"3 sites":                         {terrain{size: 3, persistent: true, unequal: true, sites: true}, 3 * time.Minute},
+		"unequal settings":                {terrain{size: 3, persistent: true, unequal: true}, 3 * time.Minute},
+		"unequal settings at level 2":     {terrain{size: 3, persistent: true, unequal: true, level: 2}, 3 * time.Minute},
 	}
 	if (raceDetector || testing.Short()) && !long() {
 		delete(kinds, "5 nodes") // the slowest by far; it runs at its full length without the detector
 	}
 	if testing.Short() && !long() {
-		delete(kinds, "3 nodes with persistent masters")
+		for name, kind := range kinds {
+			if kind.persistent {
+				delete(kinds, name)
+			}
+		}
 	}
 	for name, c := range kinds {
 		t.Run(name, func(t *testing.T) {
@@ -457,8 +469,7 @@ func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
 			share.operations, share.faults = share.operations/uint64(len(kinds))+1, share.faults/uint64(len(kinds))+1
 			for round := 0; round == 0 || long() && (done.operations < share.operations || done.faults < share.faults); round++ {
 				inWorld(t, func(w *world) {
-					w.persistent = c.persistent
-					run := runCampaign(w, rounds.Uint64(), c.size, campaignLength(c.length))
+					run := runCampaign(w, rounds.Uint64(), c.terrain, campaignLength(c.length))
 					run.report(t, run.o.violations())
 					run.linearizable(t)
 					if run.tooLittle() {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,6 +98,8 @@ func faults() []fault {
 		{"not heard", actor.mute},
 		{"not hearing", actor.deafen},
 		{"link cut", actor.cutOne},
+		{"link cut both ways", actor.cutBoth},
+		{"poor links", actor.spoilLinks},
 		{"killed", actor.kill},
 		{"cloned", actor.clone},
 		{"slow answers", actor.slow},
@@ -121,7 +124,7 @@ func (c actor) disturb() {
 			}
 		}
 		if len(deck) == 0 {
-			deck = faults()
+			deck = c.terrain.faults()
 			c.dice.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
 		c.inflict(deck[0])
@@ -173,6 +176,16 @@ func (c actor) deafen(victim fsm.NodeID) {
 func (c actor) cutOne(victim fsm.NodeID) {
 	ids := c.w.ids()
 	c.w.cut(victim, ids[c.dice.IntN(len(ids))])
+	c.recover()
+}
+
+// cutBoth lasts long enough for the two nodes to find a way through a third.
+func (c actor) cutBoth(victim fsm.NodeID) {
+	others := slices.DeleteFunc(c.w.ids(), func(id fsm.NodeID) bool { return id == victim })
+	other := others[c.dice.IntN(len(others))]
+	c.w.cut(victim, other)
+	c.w.cut(other, victim)
+	c.pause(2 * time.Second)
 	c.recover()
 }
 

@@ -53,6 +53,9 @@ type world struct {
 	archive map[fsm.NodeID]config.Archive
 	places  map[fsm.NodeID]string // datacenters; "dc1" where none is given
 	witness fsm.NodeID
+	level   uint32 // the feature level at which the cluster is founded; 0: the newest
+
+	networks sync.Map // fsm.NodeID → string, the setting network
 
 	webhooks map[fsm.NodeID][]config.Webhook
 	apiNames []string
@@ -131,12 +134,14 @@ func (w *world) config(id fsm.NodeID) config.Config {
 		seal = "peers"
 	}
 	name := string(id)
+	setting, _ := w.networks.Load(id)
+	network, _ := setting.(string)
 	dir, copied := w.copied[id]
 	if !copied {
 		dir = filepath.Join(w.dir, name)
 	}
 	return config.Config{
-		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal,
+		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal, Network: network,
 		API:     config.API{Bind: name + ":2", Advertise: name + ":2", Names: w.apiNames},
 		Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
 		Backup:  w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
@@ -179,6 +184,9 @@ func (w *world) found(id fsm.NodeID) *process {
 	key := w.newKey()
 	f, cert, err := members.Found(w.config(id).Member(), token, w.dev, members.Administrator{Name: "root", Key: key.Public(), Life: 365 * 24 * time.Hour}, time.Now())
 	w.must(err)
+	if w.level != 0 {
+		f.Entry = w.atLevel(f.Entry)
+	}
 	w.admin = policy.Principal{ID: fsm.ActorOf(f.Membership.ClusterID, fsm.RoleAdministrator, "root"), Credential: members.CredentialOf(cert)}
 	w.adminTLS = tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 	w.must(saveFounding(w.config(id).DataDir, token, f.Entry))
@@ -188,6 +196,19 @@ func (w *world) found(id fsm.NodeID) *process {
 	p := w.start(id)
 	w.within(10*time.Second, "the cluster begins", func() bool { return p.replica.State().Initialised() && p.cluster.Leases.Current().Valid() })
 	return p
+}
+
+// atLevel returns the founding entry as an older release would have written it.
+func (w *world) atLevel(founding []byte) []byte {
+	w.t.Helper()
+	entry, err := fsm.DecodeEntry(founding)
+	w.must(err)
+	first := entry.Command.(fsm.InitCluster)
+	first.FeatureLevel = w.level
+	entry.Command = first
+	founding, err = fsm.EncodeEntry(entry)
+	w.must(err)
+	return founding
 }
 
 // start begins a life of a node, on the storage of the one before.
@@ -458,12 +479,14 @@ func (w *world) followers() []*process {
 	return slices.DeleteFunc(w.live(), func(p *process) bool { return p.cluster.IsLeader() })
 }
 
+func nthNode(n int) fsm.NodeID { return fsm.NodeID(fmt.Sprintf("n%d", n)) }
+
 // form makes a cluster of n1 … nN, all of them voters with a lease, sealed and without a master.
 func (w *world) form(size int) *process {
 	w.t.Helper()
 	first := w.found("n1")
 	for i := 2; i <= size; i++ {
-		w.join(fsm.NodeID(fmt.Sprintf("n%d", i)), first)
+		w.join(nthNode(i), first)
 	}
 	w.within(30*time.Second, "all vote, and know it", func() bool {
 		return !slices.ContainsFunc(w.live(), func(p *process) bool { return len(p.cluster.Voters()) != size })
