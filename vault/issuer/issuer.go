@@ -286,9 +286,8 @@ func (k *Keeper) beginCertificate(ctx context.Context, c policy.Principal, kind 
 // but it may lack the first try of a repeated request. The repeat is then signed again and gets the first certificate, so the second
 // signature must cost neither an approval nor a part of a usage limit.
 func (k *Keeper) issuesLocally(name fsm.KeyName) bool {
-	fenced := k.guard.Fences() != nil // any key's, because the key to be certified may be the one that was reported as compromised
 	s, own := k.plane.Local(name)
-	if fenced || !own {
+	if !own {
 		return false
 	}
 	key := s.KeyRecord(name)

@@ -170,12 +170,15 @@ func (k *Keeper) IssueX509(ctx context.Context, c policy.Principal, id fsm.Reque
 	if err != nil {
 		return Certificate{}, err
 	}
-	request, err := sub.read(j.State, c)
-	if err != nil && sub.Key != "" { // the key, or the right to read it, may be newer than this node's state
-		err = k.settled(ctx, sub.Key, func(s *fsm.State) (err error) {
-			request, err = sub.read(s, c)
-			return err
-		})
+	var request *x509.CertificateRequest
+	read := func(s *fsm.State) (err error) {
+		request, err = sub.read(s, c)
+		return err
+	}
+	if sub.Key == "" {
+		err = read(j.State)
+	} else {
+		err = k.settled(ctx, sub.Key, read) // the job's state may lack the key, or a restriction of it
 	}
 	if err != nil {
 		return Certificate{}, err

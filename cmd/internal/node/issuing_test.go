@@ -170,6 +170,10 @@ func TestANodeThatIsBehindKeepsToWhatWasAcknowledged(t *testing.T) {
 			_, err = i.n1.vault.Issuers.Revoke(i.ctx(), i.admin, request(), issuer.Revocation{Issuer: "pki", Certificate: leaf.Chain})
 			i.must(err)
 		}, "revoked"},
+		"a suspended subject key": {func(i issuing) {
+			_, err := i.change(i.ctx(), i.n1, request(), "subject", fsm.ActionSuspend)
+			i.must(err)
+		}, "suspended"},
 		"a compromised subject key": {func(i issuing) {
 			_, err := i.change(i.ctx(), i.n1, request(), "subject", fsm.ActionCompromise)
 			i.must(err)
