@@ -103,11 +103,14 @@ attack() {
   caught "$1" '^violations: [1-9]'
 }
 
-# simulate NAME KIND runs one kind of the campaign in virtual time. The scheduler decides who leads, so it may take more than one round.
+# simulate NAME KIND runs one kind of the campaign in virtual time. Not every seed loses a leader while the fault matters.
 simulate() {
-  local test=TestNothingIsReleasedAgainstAnAcknowledgedRestriction
+  local test=TestNothingIsReleasedAgainstAnAcknowledgedRestriction seed
   go test -vet=off -c -overlay "$work/overlay.json" -o "$work/$1" ./cmd/internal/node
-  fails "$work/$1" -test.run "^$test\$/^$2\$" -test.count 10 -test.failfast
+  for seed in {1..10}; do
+    fails "$work/$1" -test.run "^$test\$/^$2\$" -seed "$seed"
+    [ "$status" -eq 0 ] || break
+  done
   caught "$1" 'released a result .* against the restriction'
 }
 

@@ -35,13 +35,14 @@ type campaign struct {
 	tried   atomic.Uint64
 	faults  atomic.Uint64
 
-	all     sync.WaitGroup
-	members membershipFaults
-	moves   moves
-	stunned atomic.Bool // some state machine stands still
-	length  time.Duration
-	met     tally
-	leaders leaders
+	all      sync.WaitGroup
+	members  membershipFaults
+	moves    moves
+	stunned  atomic.Bool // some state machine stands still
+	drilling atomic.Bool // see actor.drill
+	length   time.Duration
+	met      tally
+	leaders  leaders
 }
 
 const (
@@ -138,6 +139,7 @@ func runCampaign(w *world, seed uint64, on terrain, length time.Duration) *campa
 		w.must(err)
 	}
 	w.create(first, pulseKey, hsm.HMACSHA256)
+	w.create(first, drillKey, hsm.Ed25519)
 	_, _, err := first.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: userKey, Algorithm: hsm.Ed25519, Labels: []fsm.Label{{Name: "users", Value: user}}})
 	w.must(err)
 	w.create(first, budgetKey, hsm.Ed25519)
@@ -245,6 +247,10 @@ func (c actor) signOn(p *process) {
 
 func (c actor) signOnce(p *process) error {
 	caller, name, subjects := c.choose()
+	return c.signAs(p, caller, name, subjects)
+}
+
+func (c actor) signAs(p *process, caller policy.Principal, name fsm.KeyName, subjects []string) error {
 	ctx, op := c.o.begin(c.ctx, string(p.id), append(subjects, nodeSubject(p.id))...)
 	c.tried.Add(1)
 	err := p.use(func(v *vault.Vault) error {
@@ -393,7 +399,7 @@ func (c actor) employ() (serial string, ok bool) {
 // guardTheSeal unseals what has restarted, and orders the whole cluster to seal now and then.
 func (c actor) guardTheSeal() {
 	for i := 1; c.pause(2 * time.Second); i++ {
-		if i%8 == 0 {
+		if i%8 == 0 && !c.terrain.unequal { // a lease shows nothing on a sealed node, and those campaigns are short
 			if !c.order("seal", func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 				_, err := v.Control.Order(ctx, c.w.admin, id, fsm.SealCluster{Reason: "campaign"})
 				return err

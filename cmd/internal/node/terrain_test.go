@@ -1,12 +1,14 @@
 package node
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault"
 )
 
 // terrain is the cluster on which a campaign runs.
@@ -66,10 +68,51 @@ func (c actor) loseLeader(fsm.NodeID) {
 	for _, p := range c.w.live() {
 		if p.cluster.IsLeader() {
 			c.w.isolate(p.id)
+			c.aside().drill(p)
 		}
 	}
-	c.pause(c.between(10*time.Second, 14*time.Second))
+	c.pause(c.between(longestLease, 14*time.Second))
 	c.w.heal()
+}
+
+const (
+	// drillKey is suspended whenever the leader is lost.
+	drillKey fsm.KeyName = "drill"
+	// longestLease is the long serving lease on the slowest clock.
+	longestLease = 11200 * time.Millisecond
+)
+
+// drill has the others suspend a key at once, while the lost node keeps signing with it. The usual signers seldom see the end of that
+// node's lease, because their first refusal or strict key makes them wait for a leader.
+func (c actor) drill(lost *process) {
+	if !c.drilling.CompareAndSwap(false, true) {
+		return
+	}
+	subject, end := "key/"+string(drillKey), time.Now().Add(longestLease)
+	signer := c.aside()
+	c.all.Go(func() {
+		for time.Now().Before(end) && signer.pause(100*time.Millisecond) {
+			_ = signer.signAs(lost, c.w.admin, drillKey, []string{subject}) // what is refused is refused
+		}
+	})
+	change := func(a fsm.Action) bool {
+		return c.order(string(a)+" "+string(drillKey), func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
+			if v == lost.vault {
+				return errEnded
+			}
+			_, _, err := v.Keys.Order(ctx, c.w.admin, id, drillKey, fsm.ChangeKey{Name: drillKey, Action: a, Reason: "campaign"})
+			return err
+		})
+	}
+	c.all.Go(func() {
+		defer c.drilling.Store(false)
+		if change(fsm.ActionSuspend) {
+			c.o.acknowledged(subject)
+			c.pause(time.Until(end))
+			c.o.lifting(subject)
+			change(fsm.ActionResume)
+		}
+	})
 }
 
 // spoilLinks gives each direction of each link its own delay, loss and bandwidth for a while.
