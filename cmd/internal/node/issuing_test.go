@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
@@ -112,7 +113,6 @@ func (i issuing) post(p *process, path string, body map[string]string) {
 func TestACertificateCostsOneWrite(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(w *world) {
-		const roundTrip = 80 * time.Millisecond
 		i := w.issuing()
 		_, _, err := i.n1.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "ssh", Algorithm: hsm.Ed25519, Issues: fsm.IssuesSSH})
 		w.must(err)
@@ -120,7 +120,13 @@ func TestACertificateCostsOneWrite(t *testing.T) {
 		w.must(err)
 		public, err := ssh.NewPublicKey(w.newKey().Public())
 		w.must(err)
-		w.net.SetLatency(roundTrip / 2)
+		w.net.LayOut(clustertest.ThreeSites(), []string{"n1"}, []string{"n2"}, []string{"n3"})
+		time.Sleep(time.Minute) // of the bubble's clock: the nodes have measured their links
+		if !i.n1.cluster.IsLeader() {
+			t.Fatal("n1 has lost its leadership")
+		}
+		// A round trip to the leader, and one from there to n2. Any further one adds at least 80 ms, which is over 30 % of each.
+		minimum := map[fsm.NodeID]time.Duration{"n1": 80 * time.Millisecond, "n2": 160 * time.Millisecond, "n3": 260 * time.Millisecond}
 		for name, issue := range map[string]func(*process){
 			"our API":       func(p *process) { _, err := i.issue(p, request()); w.must(err) },
 			"Vault's issue": func(p *process) { i.post(p, "/v1/pki/issue/web", map[string]string{"common_name": "a.example.com"}) },
@@ -131,16 +137,16 @@ func TestACertificateCostsOneWrite(t *testing.T) {
 				i.post(p, "/v1/ssh/sign/staff", map[string]string{"valid_principals": "bob", "public_key": string(ssh.MarshalAuthorizedKey(public))})
 			},
 		} {
-			for p, want := range map[*process]time.Duration{i.n1: 1, i.n3: 2} {
+			for id, least := range minimum {
 				fastest := time.Hour // a write may have to wait for another message of Raft
 				for range 5 {
 					time.Sleep(330 * time.Millisecond)
 					began := time.Now()
-					issue(p)
+					issue(w.node(id))
 					fastest = min(fastest, time.Since(began))
 				}
-				if fastest > want*roundTrip*13/10 {
-					t.Errorf("%s at %s takes %.1f round trips, want %d", name, p.id, float64(fastest)/float64(roundTrip), want)
+				if fastest > least*13/10 {
+					t.Errorf("%s at %s takes %s, and one write %s", name, id, fastest, least)
 				}
 			}
 		}
