@@ -1,0 +1,45 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/clustertest"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+)
+
+// The times are those of the page on running across datacenters, in virtual time.
+func TestChangesResumeAfterTheLeadersSiteIsLost(t *testing.T) {
+	t.Parallel()
+	farthest := clustertest.RoundTrips{{0, 400, 400}, {400, 0, 400}, {400, 400, 0}}
+	for _, layout := range []clustertest.RoundTrips{clustertest.ThreeSites(), farthest} {
+		for _, through := range []fsm.NodeID{"n2", "n3"} {
+			t.Run(fmt.Sprint(layout[1][2], " ms, through ", through), func(t *testing.T) {
+				t.Parallel()
+				inWorld(t, func(w *world) {
+					first := w.unsealed(3)
+					w.create(first, "stolen", hsm.Ed25519)
+					w.net.LayOut(layout, []string{"n1"}, []string{"n2"}, []string{"n3"})
+					time.Sleep(45 * time.Second)
+					w.isolate(w.leader().id)
+					lost, p := time.Now(), w.node(through)
+					if p.cluster.IsLeader() {
+						p = first
+					}
+					w.create(p, "new", hsm.Ed25519)
+					if took := time.Since(lost); took > 5*time.Second {
+						t.Errorf("the first key took %s", took)
+					}
+					suspend := fsm.ChangeKey{Name: "stolen", Action: fsm.ActionSuspend, Reason: "drill"}
+					_, _, err := p.vault.Keys.Order(w.ctx(), w.admin, request(), "stolen", suspend)
+					if took := time.Since(lost); err != nil || took > 20*time.Second {
+						t.Errorf("the first suspension took %s: %v", took, err)
+					}
+					w.heal()
+				})
+			})
+		}
+	}
+}
