@@ -54,7 +54,12 @@ func New(cfg pipeline.Config, health *Health) *Server {
 
 // ServeKMIP adds KMIP at a port of its own, which the server closes when it ends. Call it before Run.
 func (s *Server) ServeKMIP(l net.Listener) {
-	s.pipeline.Accept(kmip.Protocol(s.pipeline, l, s.checks.Ready))
+	s.pipeline.Accept(kmip.Protocol(s.pipeline, l, func() error {
+		if s.cfg.Vault.Crypto.ServesAvailable() { // after the loss of the quorum, no other host could serve those keys either
+			return nil
+		}
+		return s.checks.Ready()
+	}))
 }
 
 // Run serves until ctx ends, then lets calls under way finish for a moment.

@@ -417,6 +417,9 @@ func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.Ke
 	return k, kv, index, nil
 }
 
+// ServesAvailable reports whether this node can use keys of classes that put availability first.
+func (cr *Crypto) ServesAvailable() bool { return cr.guard.ServesAvailable() }
+
 // Fence makes this node release nothing of a subject before its state includes index. Only keys can be kept from alone.
 func (cr *Crypto) Fence(subject string, index uint64) error {
 	name, isKey := fsm.SubjectKey(subject)

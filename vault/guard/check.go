@@ -41,6 +41,11 @@ func (g *Guard) check(req Request, valid func(lease.Lease) bool) (verdict, error
 	return v, ErrNoLease
 }
 
+// ServesAvailable reports whether this node can use keys with fsm.LeaseAvailable now, which it may without a serving lease.
+func (g *Guard) ServesAvailable() bool {
+	return g.cfg.Available().Valid() && g.cfg.Unsealed(g.cfg.State()) == nil
+}
+
 // checkAgain is the deciding check, after the HSM call. It uses the class as it is now, not as it was at the first check.
 func (g *Guard) checkAgain(ctx context.Context, req Request, first verdict) (verdict, error) {
 	if first.sel.mode == fsm.LeaseStrict {

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault"
 )
 
 // The times are those of the page on running across datacenters, in virtual time.
@@ -42,4 +43,28 @@ func TestChangesResumeAfterTheLeadersSiteIsLost(t *testing.T) {
 			})
 		}
 	}
+}
+
+// KMIP accepts connections for as long as this holds.
+func TestANodeWithoutAQuorumSaysWhileItServesLowKeys(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		first := w.unsealed(3)
+		_, _, err := first.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "cache", Algorithm: hsm.Ed25519, Class: "low"})
+		w.must(err)
+		lost := w.node("n3")
+		w.within(10*time.Second, "it has the longer lease", func() bool { return w.signs(lost, "cache") && lost.vault.Crypto.ServesAvailable() })
+		w.isolate("n3")
+		for _, c := range []struct {
+			after  time.Duration
+			serves bool
+		}{{20 * time.Second, true}, {time.Minute, false}} {
+			time.Sleep(c.after)
+			says, signs := lost.vault.Crypto.ServesAvailable(), w.signs(lost, "cache")
+			if says != c.serves || signs != c.serves || lost.vault.Seal.Ready() == nil {
+				t.Errorf("after another %s it says %t, signs: %t, and is ready: %v", c.after, says, signs, lost.vault.Seal.Ready())
+			}
+		}
+		w.heal()
+	})
 }
