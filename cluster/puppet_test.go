@@ -18,7 +18,7 @@ type puppet struct {
 	header raft.RPCHeader
 }
 
-// puppet replaces a node. The caller must close it.
+// puppet replaces a node. The caller must stop it.
 func (w *world) puppet(id cluster.NodeID) *puppet {
 	w.t.Helper()
 	host := w.net.Host(string(id))
@@ -30,11 +30,14 @@ func (w *world) puppet(id cluster.NodeID) *puppet {
 	}
 	stream := &puppetStream{Listener: tls.NewListener(listener, config), host: host, config: config}
 	name := cluster.ServerID(id, w.machines.Public(w.t, id))
+	addr := name + "@" + string(id) + ":1"
 	return &puppet{
 		NetworkTransport: raft.NewNetworkTransport(stream, 1, time.Minute, io.Discard),
-		header:           raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(name + "@" + string(id) + ":1")},
+		header:           raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(addr)},
 	}
 }
+
+func (p *puppet) stop() { _ = p.Close() } // raft's Close never fails
 
 // append sends a request in the puppet's name.
 func (p *puppet) append(to *process, q raft.AppendEntriesRequest) (r raft.AppendEntriesResponse, err error) {

@@ -26,8 +26,8 @@ func TestATermHasOneLeader(t *testing.T) {
 		w.kill("n2")
 		w.kill("n1")
 		candidate, voter, winner := w.nodes["n3"], w.puppet("n1"), w.puppet("n2")
-		defer voter.Close()
-		defer winner.Close()
+		defer voter.stop()
+		defer winner.stop()
 		_, err := winner.append(candidate, raft.AppendEntriesRequest{}) // opens the connection, so that the heartbeat takes no time
 		must(t, err)
 
@@ -187,7 +187,7 @@ func TestAHalfWrittenVoteElectsNobody(t *testing.T) {
 			w.kill(id)
 		}
 		outdated, s := w.puppet("n1"), w.nodes["n3"].storage
-		defer outdated.Close()
+		defer outdated.stop()
 		files := store.New(s.Logs, s.Stable, store.Checksum{}, nil, store.NewFault(nil))
 		must(t, files.Set([]byte("LastVoteCand"), outdated.header.Addr))
 		must(t, files.SetUint64(store.KeyCurrentTerm, term))
@@ -209,8 +209,8 @@ func TestAFollowerCommitsOnlyWhatWasCompared(t *testing.T) {
 		w.kill("n2")
 		w.kill("n1")
 		follower, first, second := w.nodes["n3"], w.puppet("n1"), w.puppet("n2")
-		defer first.Close()
-		defer second.Close()
+		defer first.stop()
+		defer second.stop()
 		last := follower.reg.applied()
 		lost := []*raft.Log{{Index: last + 1, Term: term, Data: []byte("set lost")}}
 		for i, q := range []raft.AppendEntriesRequest{
