@@ -33,7 +33,8 @@ func (w *world) survivor(id fsm.NodeID) *recovery.Survivor {
 	t, err := soft.Open(filepath.Join(dir, token.SoftFile), pin, cheap)
 	w.must(err)
 	s := &recovery.Survivor{
-		Dir: dir, Self: id, Token: t, Storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, datadir.NotesDir)}, Network: w.net.Host(string(id)),
+		Dir: dir, Self: id, Token: t, Network: w.net.Host(string(id)),
+		Storage: cluster.Config{Storage: w.storage[id], Notes: filepath.Join(dir, datadir.NotesDir)},
 	}
 	w.must(s.Open())
 	return s
