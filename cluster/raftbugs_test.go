@@ -99,7 +99,7 @@ func TestASnapshotReplacesAConflictingLog(t *testing.T) {
 				}
 				var snapshots atomic.Int64
 				d.at(func(id cluster.NodeID, what string) error {
-					if id == former.id && what == "create a snapshot" && snapshots.Add(1) > 1 {
+					if id == "n1" && what == "create a snapshot" && snapshots.Add(1) > 1 {
 						return errors.New("a second snapshot")
 					}
 					return nil
