@@ -17,7 +17,7 @@ import (
 const (
 	// Distant is the round trip above which two nodes are in different sites.
 	Distant = 10 * time.Millisecond
-	// remote is a round trip that no busy machine explains, so that a short measurement of it is enough.
+	// remote is the round trip from which LAN() does not work. No busy machine explains it, so a short measurement of it is enough.
 	remote = 50 * time.Millisecond
 	// probePeriod is the time between two probes of a member. Across sites it is half as long, because a cut must be noticed in time.
 	probePeriod = 500 * time.Millisecond
@@ -161,6 +161,19 @@ func (l *links) roundTrip(id NodeID) time.Duration {
 		return relay.roundTrip + relay.report.Hears[id]
 	}
 	return p.roundTrip
+}
+
+// longest is the longest round trip between any two members that this node knows of.
+func (l *links) longest() (longest time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.peers {
+		longest = max(longest, p.roundTrip)
+		for _, onward := range p.report.Hears {
+			longest = max(longest, onward)
+		}
+	}
+	return longest
 }
 
 // lost reports whether a member is silent, with no relay to it.

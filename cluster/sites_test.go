@@ -167,6 +167,18 @@ func TestTimersFitWithoutALeader(t *testing.T) {
 	})
 }
 
+func TestWithoutARecordedLengthNearSitesKeepTheShortTimers(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(_ *testing.T, w *world) {
+		w.tune = func(c *cluster.Config) { c.LeaseLength = func() (lease.Length, uint64) { return lease.Unrecorded, 0 } }
+		w.spread(apart(20))
+		first := w.form(3)
+		w.never(30*time.Second, "long timers at 20 ms", first.AcrossSites)
+		w.spread(clustertest.RoundTrips{{0, 40, 40}, {40, 0, 80}, {40, 80, 0}})
+		w.within(30*time.Second, "long timers, for the round trip between the others", first.AcrossSites)
+	})
+}
+
 func TestTheLeadersSiteIsLost(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

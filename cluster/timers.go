@@ -141,6 +141,9 @@ func (n *Node) fitTimers() error {
 	extent, _ := n.extent()
 	length, _ := n.cfg.LeaseLength()
 	distant := extent >= seemsFar || length == lease.Long
+	if length == lease.Unrecorded { // the lease cannot follow, and the short one does not outlast a failover with the longer timers
+		distant = n.links.longest() > remote
+	}
 	if n.distant.Swap(distant) != distant && n.cfg.Timers == (Timers{}) {
 		n.log.Info("raft's timers follow the round trips", "across_sites", distant, "heartbeat", n.timers().Heartbeat)
 	}
