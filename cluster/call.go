@@ -23,8 +23,9 @@ var (
 	errReplaced     = errors.New("the leader was replaced during the call")
 )
 
-// leaderWait is how long a caller waits for an election to end: 2 s in one site, where an election takes about a second.
-func (n *Node) leaderWait() time.Duration { return 4 * n.timers().Heartbeat }
+// leaderWait is how long a caller waits for an election to end: 2 s in one site, where an election takes about a second. Across sites it
+// stays below the 5 s after which a client gives up on a node, so that the client learns the reason.
+func (n *Node) leaderWait() time.Duration { return min(4*n.timers().Heartbeat, 4*time.Second) }
 
 // Call has the node's Handler answer. The error is ErrUnreachable if it did not, and a *RemoteError if the handler returned one.
 func (n *Node) Call(ctx context.Context, to NodeID, kind string, payload []byte) ([]byte, error) {

@@ -33,7 +33,7 @@ type Link struct {
 	RoundTrip time.Duration // of the direct path; 0 until it is measured. A silent link keeps its last value
 	Steady    bool          // RoundTrip rests on enough samples to act on it
 	Silent    bool          // the direct path does not answer now
-	Via       NodeID        // the member that relays this node's connections; empty if they are direct
+	Via       NodeID        // the member that relays this node's connections; empty if they are direct, or no member can
 }
 
 // linkReport answers a probe. A node of release 0.3 answers without one, which leaves the zero value.
@@ -85,7 +85,11 @@ func (n *Node) Links() []Link {
 	all := make([]Link, 0, len(l.peers))
 	for _, id := range slices.Sorted(maps.Keys(l.peers)) {
 		p := l.peers[id]
-		all = append(all, Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence, Via: p.route.via})
+		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence}
+		if _, relays := l.detour(p.route.via, id, silence); relays {
+			link.Via = p.route.via
+		}
+		all = append(all, link)
 	}
 	return all
 }

@@ -242,6 +242,17 @@ func TestACutLinkIsRelayed(t *testing.T) {
 	}
 }
 
+func TestALostRelayIsNotShown(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(_ *testing.T, w *world) {
+		w.acrossSites(threeSites)
+		w.net.Isolate("n3", "n1")
+		w.within(5*time.Second, "n2 relays", func() bool { return w.via("n3", "n1") == "n2" })
+		w.net.Isolate("n3", "n2")
+		w.within(5*time.Second, "nobody relays", func() bool { return w.via("n3", "n1") == "" })
+	})
+}
+
 func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {

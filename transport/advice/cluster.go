@@ -67,11 +67,17 @@ func standing(s *vaultpb.StatusReply, as string) (all []string) {
 	return all
 }
 
+// Sealed reports whether a node says that it is sealed, and could use keys otherwise. The status marks a witness, and a node that does not
+// answer, as sealed too.
+func Sealed(n *vaultpb.NodeStatus) bool {
+	return n.GetSealed() && n.GetError() == "" && n.GetStanding() != fsm.StandingWitness.String()
+}
+
 // sealedNodes are those that answer, could use keys, and wait for custodians.
 func sealedNodes(s *vaultpb.StatusReply) []string {
 	var all []string
 	for _, n := range s.GetNodes() {
-		if n.GetSealed() && n.GetInRoster() && n.GetError() == "" {
+		if Sealed(n) && n.GetInRoster() {
 			all = append(all, n.GetId())
 		}
 	}

@@ -275,7 +275,7 @@ var Rules = []Rule{
 			return count(f.MayDecrypt, "node may", "nodes may", "decrypt despite a restriction")
 		}},
 	{Name: "network-timers-short", Severity: Warning, hold: networkHold, calm: networkCalm,
-		Why: "after the loss of the leader, elections may never finish; remove the setting", Next: "conclave status", what: timersTooShort},
+		Why: "no leader may last, and then no key can be used; remove the setting", Next: "conclave status", what: timersTooShort},
 	{Name: "lease-too-short", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
 		Why: "after the loss of the leader, the other sites stop using keys until they have elected another", Next: "conclave level raise",
 		what: leaseTooShort},

@@ -304,7 +304,8 @@ func leaderless(voters []fsm.NodeID, nodes []NodeStatus) string {
 		return "there is no leader, and this node does not know who votes: it has not joined, or lost its log"
 	}
 	if answer >= need {
-		return fmt.Sprintf("there is no leader, although %d of %d voters answer: an election takes about a second; if it lasts, the nodes' logs say why", answer, len(voters))
+		return fmt.Sprintf("there is no leader that this node reaches, although %d of %d voters answer: an election takes a few seconds; "+
+			"if it lasts, ask another node, and read the nodes' logs", answer, len(voters))
 	}
 	return fmt.Sprintf("there is no leader: %d of %d voters answer, and %d must. Missing: %s. Start them, or repair the network between "+
 		"them. If they have new addresses, name those under peers in this node's file (conclave help machine-replaced). If their disks are "+

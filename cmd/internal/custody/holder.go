@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,9 @@ type Holder struct {
 	path       string
 	passphrase []byte
 	insteadOf  string // node on which the cluster was to begin anew, as people know that it did not
+
+	wiping sync.RWMutex // a TLS handshake can outlive its client, and still ask the signer
+	wiped  bool
 }
 
 // OpenHolder reads an identity file. passphrase is asked only if the file is encrypted.
@@ -112,7 +116,14 @@ func Approver(env Env, cmd *cobra.Command) func() (name string, key crypto.Signe
 type signer struct{ *Holder }
 
 // Public implements crypto.Signer.
-func (s signer) Public() crypto.PublicKey { return ed25519.PublicKey(s.Identity.Public().SigningKey) }
+func (s signer) Public() crypto.PublicKey {
+	s.wiping.RLock()
+	defer s.wiping.RUnlock()
+	if s.wiped {
+		return make(ed25519.PublicKey, ed25519.PublicKeySize) // TLS looks only at its type, and Sign then fails
+	}
+	return ed25519.PublicKey(s.Identity.Public().SigningKey)
+}
 
 // Cluster implements cli.Invited, for a custodian of one cluster.
 func (s signer) Cluster() (addresses []string, authority []byte) {
@@ -124,6 +135,11 @@ func (s signer) Cluster() (addresses []string, authority []byte) {
 
 // Sign implements crypto.Signer; Ed25519 takes the whole message.
 func (s signer) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
+	s.wiping.RLock()
+	defer s.wiping.RUnlock()
+	if s.wiped {
+		return nil, errors.New("the identity was closed")
+	}
 	return s.Identity.Sign(message), nil
 }
 
@@ -200,6 +216,9 @@ func (h *Holder) follow(chain []fsm.Roster) error {
 
 // Wipe overwrites what can be overwritten.
 func (h *Holder) Wipe() {
+	h.wiping.Lock()
+	defer h.wiping.Unlock()
+	h.wiped = true
 	clear(h.passphrase)
 	h.Identity.Wipe()
 }

@@ -261,9 +261,9 @@ func (c *checkup) reach(ctx context.Context) []Result {
 		"not checked: the API does not report the clocks of nodes; check time synchronisation on each"))
 }
 
-// status gives each node the whole patience, because a status itself waits for distant or silent nodes. It outlasts one silent address.
+// status gives each node the whole patience, because a status itself waits for distant or silent nodes. It outlasts three silent addresses.
 func (c *checkup) status(ctx context.Context, addresses []string, patience time.Duration) (*vaultpb.StatusReply, error) {
-	cfg := client.Config{Addresses: addresses, Timeout: patience * time.Duration(min(max(len(addresses), 1), 2)), AttemptTimeout: patience}
+	cfg := client.Config{Addresses: addresses, Timeout: patience * time.Duration(min(max(len(addresses), 1), 4)), AttemptTimeout: patience}
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	cfg.KeyPassphraseFile = c.caller.Passphrase
@@ -287,7 +287,7 @@ func (c *checkup) status(ctx context.Context, addresses []string, patience time.
 func (c *checkup) overview(name string, s *vaultpb.StatusReply) Result {
 	var sealed []string
 	for _, n := range s.GetNodes() {
-		if n.GetSealed() && !witness(n) {
+		if advice.Sealed(n) {
 			sealed = append(sealed, n.GetId())
 		}
 	}

@@ -54,6 +54,9 @@ func (n *node) facts() alert.Facts {
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil
 	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && !plane.Lease().Valid()
+	// While elections follow each other, a node has a leader for moments, and none that lasts until it has a lease.
+	term := n.cluster.Term()
+	f.Leaderless = n.termSeen.Swap(term) != term && f.NoLease || f.Leaderless
 	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
 	f.ConsensusTrouble, f.MayDecrypt, f.BackedUp = plane.Proposer.Trouble() != nil, len(control.Holding(s)), n.hasBackedUp()
 	f.Network, f.FeatureLevel, f.Labels = []topology.View{plane.Network()}, s.FeatureLevel(), map[fsm.NodeID]string{}

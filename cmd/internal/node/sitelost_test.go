@@ -2,19 +2,23 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/alert"
 )
+
+var farthest = clustertest.RoundTrips{{0, 400, 400}, {400, 0, 400}, {400, 400, 0}}
 
 // The times are those of the page on running across datacenters, in virtual time.
 func TestChangesResumeAfterTheLeadersSiteIsLost(t *testing.T) {
 	t.Parallel()
-	farthest := clustertest.RoundTrips{{0, 400, 400}, {400, 0, 400}, {400, 400, 0}}
 	for _, layout := range []clustertest.RoundTrips{clustertest.ThreeSites(), farthest} {
 		for _, through := range []fsm.NodeID{"n2", "n3"} {
 			t.Run(fmt.Sprint(layout[1][2], " ms, through ", through), func(t *testing.T) {
@@ -66,5 +70,20 @@ func TestANodeWithoutAQuorumSaysWhileItServesLowKeys(t *testing.T) {
 			}
 		}
 		w.heal()
+	})
+}
+
+// With network: lan at this distance, leaders follow each other without end.
+func TestEndlessElectionsRaiseASteadyAlert(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.tune = func(c *cluster.Config) { c.Timers = cluster.LAN() }
+		first := w.unsealed(3)
+		w.net.LayOut(farthest, []string{"n1"}, []string{"n2"}, []string{"n3"})
+		time.Sleep(30 * time.Second)
+		w.never(2*time.Minute, "no alert", func() bool {
+			return !slices.ContainsFunc(first.alerts.Raised(), func(a alert.Alert) bool { return a.Name == "node-alone" })
+		})
+		w.net.LayOut(clustertest.RoundTrips{{0}}, []string{"n1", "n2", "n3"})
 	})
 }

@@ -408,7 +408,7 @@ groups:
         expr: conclave_alert{name="network-timers-short"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "network-timers-short: after the loss of the leader, elections may never finish; remove the setting."
+          summary: "network-timers-short: no leader may last, and then no key can be used; remove the setting."
           description: "Run conclave status."
 
       - alert: ConclaveLeaseTooShort

@@ -34,7 +34,7 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 			var texts []string
 			if len(reply.GetAlerts()) == 0 {
 				texts = []string{"no alerts\n"}
-				if slices.ContainsFunc(reply.GetNodes(), (*vaultpb.NodeStatus).GetSealed) {
+				if slices.ContainsFunc(reply.GetNodes(), advice.Sealed) {
 					e.Say("note: a node is sealed now, which raises an alert if it lasts; see: conclave status")
 				}
 			}
