@@ -51,8 +51,9 @@ type links struct {
 	node   *Node
 	probes *pool
 
-	mu    sync.Mutex
-	peers map[NodeID]*peerLink
+	mu       sync.Mutex
+	peers    map[NodeID]*peerLink
+	unprobed map[raft.ServerID]*route // see firstRoute
 }
 
 // peerLink is guarded by links.mu, except for its atomic fields.
@@ -72,7 +73,7 @@ type peerLink struct {
 }
 
 func newLinks(n *Node) *links {
-	l := &links{node: n, peers: make(map[NodeID]*peerLink)}
+	l := &links{node: n, peers: make(map[NodeID]*peerLink), unprobed: make(map[raft.ServerID]*route)}
 	l.probes = newPool(func(ctx context.Context, to raft.Server) (net.Conn, error) { return n.dialDirect(ctx, protoNode, to) }, n.connectTime)
 	return l
 }
@@ -136,7 +137,8 @@ func (l *links) follow(members []raft.Server) []*peerLink {
 	}
 	for _, s := range members {
 		if id := nodeOf(s.ID); s.ID != l.node.self && l.peers[id] == nil {
-			now, p := time.Now(), &peerLink{server: s, route: newRoute("")}
+			now, p := time.Now(), &peerLink{server: s, route: l.firstRoute(s.ID)}
+			delete(l.unprobed, s.ID)
 			p.unbroken = now
 			p.answered.Store(&now)
 			p.asked.Store(&now)

@@ -127,9 +127,6 @@ func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
 // dial connects to a member on its present route.
 func (n *Node) dial(ctx context.Context, proto string, to raft.Server) (net.Conn, error) {
 	on := n.links.routeTo(to)
-	if on == nil {
-		return n.dialDirect(ctx, proto, to)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -152,14 +149,23 @@ func (n *Node) dial(ctx context.Context, proto string, to raft.Server) (net.Conn
 	return conn, nil
 }
 
-// routeTo returns the present route to a member; nil if this node does not probe that machine.
+// routeTo returns the present route to a machine.
 func (l *links) routeTo(to raft.Server) *route {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p := l.peers[nodeOf(to.ID)]; p != nil && p.server.ID == to.ID {
 		return p.route
 	}
-	return nil
+	return l.firstRoute(to.ID)
+}
+
+// firstRoute returns the direct route to a machine that this node does not probe yet. A new member is dialed before its first probe, and
+// those connections must be closed at a cut like any other. The lock is held.
+func (l *links) firstRoute(id raft.ServerID) *route {
+	if l.unprobed[id] == nil {
+		l.unprobed[id] = newRoute("")
+	}
+	return l.unprobed[id]
 }
 
 // dialDirect connects to a member without a relay, whatever its present route is.
