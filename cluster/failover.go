@@ -3,11 +3,13 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
+
+// prepareEvery is how often a follower makes sure of the connections that an election needs.
+const prepareEvery = 10 * time.Second
 
 // failover replaces a lost leader across sites sooner than raft would. Raft's followers notice the loss after one to three heartbeat
 // timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that nobody reaches the leader,
@@ -19,19 +21,15 @@ type failover struct {
 	start    chan<- raft.RPC // raft's requests
 	leader   NodeID          // the last one that this node followed
 	term     uint64          // in which it did; 0 once this node has tried to end that term
-	prepared bool            // for the present silence
+	prepared time.Time       // when prepare last ran
 }
 
 func (f *failover) loop(ctx context.Context) error {
-	var preparing sync.WaitGroup
-	defer preparing.Wait()
 	for n := f.node; pause(ctx, n.probeEvery()/2); {
 		switch quiet, silence := f.quiet(), n.silence(); {
-		case quiet < silence/2:
-			f.prepared = false
-		case !f.prepared:
-			f.prepared = true
-			f.prepare(ctx, &preparing)
+		case quiet > 0 && quiet < silence/2 && time.Since(f.prepared) > prepareEvery:
+			f.prepared = time.Now()
+			f.prepare(ctx)
 		case quiet > silence && f.term == n.Term() && f.chosen(silence):
 			f.term = 0
 			n.log.Warn("no member reaches the leader, and this node stands for election", "leader", string(f.leader), "silent_for", quiet)
@@ -56,18 +54,20 @@ func (f *failover) quiet() time.Duration {
 	if err != nil || link == nil || !n.AcrossSites() {
 		return 0
 	}
-	return min(link.quiet(), time.Since(*link.asked.Load()), time.Since(r.LastContact()))
+	return min(link.quiet(), time.Since(*link.asked.Load()), n.transport.Load().silent(r))
 }
 
-// prepare opens the connections that an election and the first write after it need. Each would otherwise cost two or three round trips.
-func (f *failover) prepare(ctx context.Context, preparing *sync.WaitGroup) {
+// prepare opens the connections that an election and the first write after it need. Each would otherwise cost two or three round trips,
+// in which another voter's timer could split the vote.
+func (f *failover) prepare(ctx context.Context) {
 	n := f.node
 	own, err := standingOf(n)
 	if err != nil {
 		return
 	}
+	preparing := &n.teller.all // shutdown waits for it after closing raft's connections, which no context ends
 	for _, s := range n.servers() {
-		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader {
+		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader || n.links.lost(nodeOf(s.ID)) {
 			continue
 		}
 		for _, p := range []*pool{n.control, n.bulk} {
@@ -76,7 +76,7 @@ func (f *failover) prepare(ctx context.Context, preparing *sync.WaitGroup) {
 		if !own.Votes {
 			continue
 		}
-		for range 2 { // one for entries and one for heartbeats
+		for range 3 { // for entries, heartbeats and the pipeline
 			// Raft ignores a message of term 0, and keeps the connection.
 			preparing.Go(func() {
 				_ = n.wire.Load().AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: n.header()}, new(raft.AppendEntriesResponse))

@@ -119,6 +119,9 @@ func (w *world) via(from, to cluster.NodeID) cluster.NodeID {
 }
 
 func TestTheLeaseFollowsTheRoundTrips(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.recordsLength()
@@ -152,6 +155,9 @@ func TestTheLeaseFollowsTheRoundTrips(t *testing.T) {
 
 // All nodes restart with the short timers, which elect nobody at this distance.
 func TestTimersFitWithoutALeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(_ *testing.T, w *world) {
 		w.form(3)
@@ -168,6 +174,9 @@ func TestTimersFitWithoutALeader(t *testing.T) {
 }
 
 func TestWithoutARecordedLengthNearSitesKeepTheShortTimers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(_ *testing.T, w *world) {
 		w.tune = func(c *cluster.Config) { c.LeaseLength = func() (lease.Length, uint64) { return lease.Unrecorded, 0 } }
@@ -243,6 +252,9 @@ func TestACutLinkIsRelayed(t *testing.T) {
 }
 
 func TestALostRelayIsNotShown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(_ *testing.T, w *world) {
 		w.acrossSites(threeSites)
@@ -254,6 +266,9 @@ func TestALostRelayIsNotShown(t *testing.T) {
 }
 
 func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.acrossSites(threeSites)
@@ -276,6 +291,9 @@ func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
 }
 
 func TestLostPacketsCostNoLease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.acrossSites(threeSites)
@@ -292,6 +310,9 @@ func TestLostPacketsCostNoLease(t *testing.T) {
 
 // The first leader is cut off, and the others acknowledge a restriction. The state holds no length, as below feature level 3.
 func TestUnequalSettingsWithoutARecordedLength(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	wan, lan := cluster.WAN(), cluster.LAN()
 	for name, c := range map[string]struct {

@@ -18,6 +18,9 @@ var farthest = clustertest.RoundTrips{{0, 400, 400}, {400, 0, 400}, {400, 400, 0
 
 // The times are those of the page on running across datacenters, in virtual time.
 func TestChangesResumeAfterTheLeadersSiteIsLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for _, layout := range []clustertest.RoundTrips{clustertest.ThreeSites(), farthest} {
 		for _, through := range []fsm.NodeID{"n2", "n3"} {
@@ -75,6 +78,9 @@ func TestANodeWithoutAQuorumSaysWhileItServesLowKeys(t *testing.T) {
 
 // With network: lan at this distance, leaders follow each other without end.
 func TestEndlessElectionsRaiseASteadyAlert(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.tune = func(c *cluster.Config) { c.Timers = cluster.LAN() }
