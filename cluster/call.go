@@ -92,7 +92,8 @@ func rpcError(ctx context.Context, err error) error {
 }
 
 // whileLeads runs do with a context that ends some time after another leader has become known: one that was paused or cut off
-// would keep its callers waiting until their deadline. The time lets a leader that only handed over finish its answer; a lost one gets none.
+// would keep its callers waiting until their deadline. The time lets a leader that only handed over finish its answer.
+// A lost leader gets no such time.
 func (n *Node) whileLeads(ctx context.Context, leader NodeID, do func(context.Context) error) error {
 	if leader == n.cfg.ID {
 		return do(ctx)

@@ -12,8 +12,8 @@ import (
 const prepareEvery = 10 * time.Second
 
 // failover replaces a lost leader across sites sooner than raft would. Raft's followers notice the loss after one to three heartbeat
-// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that nobody reaches the leader,
-// and which voter has the longest log. That voter starts the election, as if the leader had handed over to it.
+// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that nobody reaches the
+// leader, and which voter has the longest log. That voter starts the election, as if the leader had handed over to it.
 //
 // Raft is safe whenever an election starts, and its own timers remain the fallback.
 type failover struct {

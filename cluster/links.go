@@ -224,7 +224,9 @@ func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport]
 		p.asked.Store(new(time.Now()))
 	}
 	standing, err := standingOf(n)
-	report := linkReport{Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank()}
+	report := linkReport{
+		Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank(),
+	}
 	return answered(ctx, report, err)
 }
 

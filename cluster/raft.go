@@ -41,7 +41,8 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 	n.stream.Store(stream)
 	n.wire.Store(transport)
 	e := &engine{transport: &raftTransport{
-		NetworkTransport: transport, within: func() time.Duration { return n.timers().Heartbeat }, heard: make(chan raft.RPC), sends: n.sendsTo, term: n.term, refused: n.refusedRaft,
+		NetworkTransport: transport, within: func() time.Duration { return n.timers().Heartbeat },
+		heard: make(chan raft.RPC), sends: n.sendsTo, term: n.term, refused: n.refusedRaft,
 		undoes: n.members.undoes, trim: n.Eraser.trim, hasCut: n.Eraser.hasCut,
 		mayLead:  func(id raft.ServerID) bool { return n.members.mayLead(n.members.known(), machineIn(id)) },
 		abstains: n.abstains, stuck: n.disk.stuck,

@@ -64,7 +64,7 @@ func TestAnOutageEndsTheConnection(t *testing.T) {
 		must(t, err)
 		resp, err := web.RoundTrip(r)
 		must(t, err)
-		defer resp.Body.Close()
+		defer func() { _ = resp.Body.Close() }()
 		if resp.StatusCode != status || resp.Close != closes {
 			t.Errorf("%s: status %d, closes: %t; want %d, %t", path, resp.StatusCode, resp.Close, status, closes)
 		}

@@ -27,10 +27,14 @@ var removals = []struct{ rule, test, file, from, to string }{
 	{"a holder counts from sending", "TestRareScenarios/counting_from_sending", "holder.go", "h.extend(Serving,", "if REMOVED {\nh.sent = h.clock.Now()\n}\nh.extend(Serving,"},
 	{"a new process is not taken for the only one", "TestRareScenarios/earlier_processes", "table.go", "if boot == \"\" {", "if boot == \"\" || REMOVED {"},
 	{"a new process is not taken for the only one", "TestRareScenarios/earlier_processes", "ack.go", "if s == nil {\n\t\treturn false //", "if s == nil || REMOVED {\n\t\treturn false //"},
-	{"a new leader waits for long leases", "TestNoValidLeaseWhileLengthsDiffer", "length.go", "t.earlier = t.cfg.Of(Long)", "if !REMOVED {\nt.earlier = t.cfg.Of(Long)\n}"},
-	{"only the term before rules out long leases", "TestLengthScenarios/a_term_between", "length.go", "l.ShortTerm+1 != t.term", "(l.ShortTerm+1 != t.term && !REMOVED)"},
-	{"a long setting rules out nothing", "TestLengthScenarios/unequal_settings", "length.go", "t.lengths.Agreed == nil && now > t.longUntil", "(t.lengths.Agreed == nil && now > t.longUntil || REMOVED)"},
-	{"long leases expire before the state forgets them", "TestLengthScenarios/a_length_just_shortened", "length.go", "t.clock.Now() > t.longUntil", "(t.clock.Now() > t.longUntil || REMOVED)"},
+	{"a new leader waits for long leases", "TestNoValidLeaseWhileLengthsDiffer", "length.go",
+		"t.earlier = t.cfg.Of(Long)", "if !REMOVED {\nt.earlier = t.cfg.Of(Long)\n}"},
+	{"only the term before rules out long leases", "TestLengthScenarios/a_term_between", "length.go",
+		"l.ShortTerm+1 != t.term", "(l.ShortTerm+1 != t.term && !REMOVED)"},
+	{"a long setting rules out nothing", "TestLengthScenarios/unequal_settings", "length.go",
+		"t.lengths.Agreed == nil && now > t.longUntil", "(t.lengths.Agreed == nil && now > t.longUntil || REMOVED)"},
+	{"long leases expire before the state forgets them", "TestLengthScenarios/a_length_just_shortened", "length.go",
+		"t.clock.Now() > t.longUntil", "(t.clock.Now() > t.longUntil || REMOVED)"},
 	{"how long a process has run proves nothing", "TestRareScenarios/how_long_a_process_has_run", "table.go", "for k, last := range t.sinceElection() {\n\t\tif young", "if REMOVED {\nsettled = r.Uptime\n}\nfor k, last := range t.sinceElection() {\n\t\tif young"},
 }
 

@@ -23,7 +23,7 @@ func TestADeadlineShorterThanAnAttemptGetsPastASilentNode(t *testing.T) {
 	t.Parallel() // it waits
 	home := found(t)
 	mute := listen(t, "127.0.0.1:0") // it never finishes a handshake
-	defer mute.Close()
+	defer func() { _ = mute.Close() }()
 	for _, first := range []string{mute.Addr().String(), serve(t, home, saysNothing).Addr} {
 		c := connect(home, nil, first, serve(t, home, signs("n2")).Addr)
 		sign := func(limit time.Duration) error {

@@ -13,7 +13,7 @@ func TestTheNextCommandDoesNotWaitForASilentNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer silent.Close()
+	defer func() { _ = silent.Close() }()
 	env := environment(t, transporttest.Start(t))
 	env["CONCLAVE_ADDR"], env["XDG_STATE_HOME"] = silent.Addr().String()+","+env["CONCLAVE_ADDR"], t.TempDir()
 	// Both limits end before the client would give up on the connection.
