@@ -210,7 +210,20 @@ type status struct {
 	Nodes  []nodeStatus
 }
 
-type nodeStatus struct{ Lease, Voter bool }
+type nodeStatus struct {
+	Lease, Voter bool
+	Links        []linkStatus
+}
+
+type linkStatus struct {
+	Silent bool
+	Via    string
+}
+
+// detoured reports whether a link is still cut or relayed. A fault on such a link would not be noticed.
+func (n nodeStatus) detoured() bool {
+	return slices.ContainsFunc(n.Links, func(l linkStatus) bool { return l.Silent || l.Via != "" })
+}
 
 func (s status) count(is func(nodeStatus) bool) int {
 	return len(slices.DeleteFunc(slices.Clone(s.Nodes), func(n nodeStatus) bool { return !is(n) }))
@@ -244,13 +257,13 @@ func (c *cluster) settle(ctx context.Context) error {
 		return err
 	}
 	pause(ctx, quietTime)
-	return c.await(ctx, "there is a leader", func(s status) bool {
+	return c.await(ctx, "there is a leader, and all links are direct", func(s status) bool {
 		for node := range c.layout.nodes {
 			if s.Leader == nodeName(node) {
 				c.leader = c.layout.siteOf(node)
 			}
 		}
-		return s.Leader != ""
+		return s.Leader != "" && s.count(nodeStatus.detoured) == 0
 	})
 }
 
