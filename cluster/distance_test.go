@@ -154,7 +154,7 @@ func TestBulkWritesLeaveEverySiteServing(t *testing.T) {
 					w.restrict(3*time.Second, "n1")
 				}
 				rate, slowest := int(float64(ws.written.Load())/time.Since(began).Seconds()), time.Duration(light.slowest.Load())
-				if rate < c.rate || slowest > 2*time.Second {
+				if rate < c.rate || slowest > 3*time.Second { // the throttle's 2.5 s, and the commit
 					t.Errorf("%d bulk writes a second, want %d; another caller's slowest write took %s", rate, c.rate, slowest)
 				}
 			})
