@@ -147,6 +147,19 @@ func TestANodeLinksNoCommandLine(t *testing.T) {
 	}
 }
 
+// TestTheCustodiansProtocolLinksNoCommandLine: it gets its answers from callbacks, so no flag or prompt can be part of a check.
+func TestTheCustodiansProtocolLinksNoCommandLine(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", module+"cmd/internal/custodian").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	for pkg := range strings.FieldsSeq(string(out)) {
+		if within(pkg, module+"cmd", "github.com/spf13", "golang.org/x/term") && pkg != module+"cmd/internal/custodian" {
+			t.Errorf("cmd/internal/custodian links %s", pkg)
+		}
+	}
+}
+
 // TestKeyUseHasOneImporter is the promise that no key is used past the guard: vault and transport get the port as a value with which only the guard can do anything
 // (guard.KeyUse). The program has the token itself, and hands it on.
 func TestKeyUseHasOneImporter(t *testing.T) {

@@ -190,7 +190,7 @@ part_full() {
 part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
-  covers='cmd/internal/custody/ vault/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
+  covers='cmd/internal/custodian/ cmd/internal/custody/ vault/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
   package=cmd/e2e covers='cmd/internal/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \

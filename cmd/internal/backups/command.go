@@ -13,6 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -198,7 +199,7 @@ type view struct {
 	Identity   string    `json:"identity,omitempty"`
 }
 
-func verify(env *cli.Env, path string, who *custody.Holder) error {
+func verify(env *cli.Env, path string, who *custodian.Holder) error {
 	f, err := backup.Open(path)
 	if errors.Is(err, backup.ErrBackup) {
 		return kind.New(kind.NotVerified, err.Error(), nil)
@@ -238,16 +239,11 @@ func verify(env *cli.Env, path string, who *custody.Holder) error {
 }
 
 // opens says whether a custodian's share is one of those that open a backup of his cluster. It is an error if the backup is of another cluster.
-func opens(m backup.Manifest, who *custody.Holder) (string, error) {
+func opens(m backup.Manifest, who *custodian.Holder) (string, error) {
 	if err := who.CheckRoot(m.Cluster, m.Rosters); err != nil {
 		return "", fmt.Errorf("custodian %s cannot vouch for this backup, which may still be valid: %w", who.Name(), err)
 	}
-	share, err := who.Share(m.Roster())
-	if err == nil {
-		defer share.Wipe()
-		err = share.Verify(m.Master.Commitments, int(m.Master.Threshold))
-	}
-	if err != nil {
+	if err := who.VerifyShare(m.Roster(), m.Master.Commitments, int(m.Master.Threshold)); err != nil {
 		return "", fmt.Errorf("custodian %s has no share for it: %w", who.Name(), err)
 	}
 	return fmt.Sprintf("the share of %s opens it, with %d more", who.Name(), m.Master.Threshold-1), nil

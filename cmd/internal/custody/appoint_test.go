@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -51,10 +51,10 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 		return e.run(append([]string{"ceremony", "appoint", "--request", request, "--identity", p.paths[who]}, more...)...)
 	}
 	e.answers = []string{"no"}
-	if err := appoint(dora, "alice"); !errors.Is(err, custody.ErrCeremony) {
+	if err := appoint(dora, "alice"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("not confirmed: %v", err)
 	}
-	if err := appoint(dora, "alice", "--fingerprint", strings.Repeat("ab", 32)); !errors.Is(err, custody.ErrShown) {
+	if err := appoint(dora, "alice", "--fingerprint", strings.Repeat("ab", 32)); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("another key than was read out: %v", err)
 	}
 	if err := appoint(dora, "alice", "--out", t.TempDir()); err == nil || !strings.Contains(err.Error(), "it is a directory") {
@@ -68,7 +68,7 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 		t.Fatalf("the first of two: %v, %v", e.out, err)
 	}
 	for _, request := range []string{eve, candidate(t, "dora")} {
-		if err := appoint(request, "bob"); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "which one is meant") {
+		if err := appoint(request, "bob"); !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "which one is meant") {
 			t.Errorf("another request than the open ceremony's: %v", err)
 		}
 	}
@@ -77,7 +77,7 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 			m.Appointment.Record.KeySha256 = strings.Repeat("ab", 32)
 		}
 	}
-	if err := appoint(dora, "bob"); !errors.Is(err, custody.ErrCeremony) {
+	if err := appoint(dora, "bob"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("the node shows another key: %v", err)
 	}
 	c.lie = nil
@@ -109,12 +109,12 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 func TestAnAppointmentIsShownWhole(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol")
 	hold(t, c, 2, p)
-	read := func(name string) custody.Candidate {
+	read := func(name string) custodian.Candidate {
 		request, err := os.ReadFile(candidate(t, name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		who, err := custody.ReadCandidate(request)
+		who, err := custodian.ReadCandidate(request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +124,7 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 	long := dora
 	long.Life = 398 * 24 * time.Hour
 	var asked []string
-	appoint := func(who int, as custody.Candidate, meanwhile func()) error {
+	appoint := func(who int, as custodian.Candidate, meanwhile func()) error {
 		o := quick()
 		asked = nil
 		o.Confirm = func(_ context.Context, question string) error {
@@ -133,7 +133,7 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 			}
 			return nil
 		}
-		_, err := custody.Appoint(within(t), c.as(t, p.holders[who]), p.holders[who:who+1], as, o, nil)
+		_, err := custodian.Appoint(within(t), c.as(t, p.holders[who]), p.holders[who:who+1], as, o, nil)
 		return err
 	}
 	abort := func() {
@@ -144,7 +144,7 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 	begin := func() {
 		o := quick()
 		o.Confirm = func(context.Context, string) error { return nil }
-		if _, err := custody.Appoint(within(t), c.as(t, p.holders[0]), p.holders[:1], long, o, nil); err != nil {
+		if _, err := custodian.Appoint(within(t), c.as(t, p.holders[0]), p.holders[:1], long, o, nil); err != nil {
 			t.Error(err)
 		}
 	}
@@ -152,7 +152,7 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 	script.Script = true
 	script.Confirm = func(context.Context, string) error { return nil }
 	begin()
-	if _, err := custody.Appoint(within(t), c.as(t, p.holders[2]), p.holders[2:3], dora, script, nil); err == nil ||
+	if _, err := custodian.Appoint(within(t), c.as(t, p.holders[2]), p.holders[2:3], dora, script, nil); err == nil ||
 		!strings.Contains(err.Error(), "pass the same --ttl 9552h") {
 		t.Errorf("a flag for the key agrees to 398 days: %v", err)
 	}
@@ -169,7 +169,8 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 	if err := appoint(0, erin, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := appoint(1, erin, abort); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked about it: a wrong key") {
+	if err := appoint(1, erin, abort); !errors.Is(err, custodian.ErrCeremony) ||
+		!strings.Contains(err.Error(), "ended while you were asked about it: a wrong key") {
 		t.Errorf("alice took it back while bob was asked: %v", err)
 	}
 	if _, open := c.state().Ceremonies().Open(fsm.PurposeAppointment); open {
@@ -178,13 +179,13 @@ func TestAnAppointmentIsShownWhole(t *testing.T) {
 }
 
 // requested is what custodians read of a candidate's request.
-func requested(t *testing.T, name string) custody.Candidate {
+func requested(t *testing.T, name string) custodian.Candidate {
 	t.Helper()
 	text, err := os.ReadFile(candidate(t, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	who, err := custody.ReadCandidate(text)
+	who, err := custodian.ReadCandidate(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +200,7 @@ func TestACustodiansClockDecides(t *testing.T) {
 	o := quick()
 	o.Confirm = func(context.Context, string) error { return nil }
 	o.Now = func() time.Time { return time.Now().Add(-365 * 24 * time.Hour) }
-	if _, err := custody.Appoint(within(t), c.as(t, p.holders[0]), p.holders[:1], dora, o, nil); !errors.Is(err, custody.ErrShown) ||
+	if _, err := custodian.Appoint(within(t), c.as(t, p.holders[0]), p.holders[:1], dora, o, nil); !errors.Is(err, custodian.ErrShown) ||
 		!strings.Contains(err.Error(), "machine's clock shows") {
 		t.Errorf("a certificate that ends after 15 months by alice's clock: %v", err)
 	}
@@ -214,7 +215,7 @@ func TestCustodiansSignAfterALongOutage(t *testing.T) {
 	o.Confirm = func(context.Context, string) error { return nil }
 	o.Now = func() time.Time { return time.Now().Add(60 * 24 * time.Hour) }
 	for i, h := range p.holders[:2] {
-		open, err := custody.Appoint(within(t), c.as(t, h), []*custody.Holder{h}, dora, o, nil)
+		open, err := custodian.Appoint(within(t), c.as(t, h), []*custodian.Holder{h}, dora, o, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", h.Name(), err)
 		}
@@ -224,7 +225,7 @@ func TestCustodiansSignAfterALongOutage(t *testing.T) {
 	}
 	c.Join("n2")
 	for i, h := range p.holders[:2] {
-		open, err := custody.Roster(within(t), c.api, []*custody.Holder{h}, custody.RosterChange{Admit: []string{"n2"}}, o, nil)
+		open, err := custodian.Roster(within(t), c.api, []*custodian.Holder{h}, custodian.RosterChange{Admit: []string{"n2"}}, o, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", h.Name(), err)
 		}

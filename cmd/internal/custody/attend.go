@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 )
 
@@ -38,7 +36,7 @@ func attendCommand(env Env) *cobra.Command {
 			"If you are interrupted, run the same command in the same folder. See: conclave help new-custodian",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := readInvitation(args[0])
+			v, err := custodian.ReadInvitation(args[0])
 			if err != nil {
 				return err
 			}
@@ -62,90 +60,64 @@ func attendCommand(env Env) *cobra.Command {
 }
 
 // identity creates the custodian's identity file, or opens the one from an earlier run.
-func (a *attendance) identity(cmd *cobra.Command, env Env, v ceremony.Invitation) (*Holder, error) {
-	path := filepath.Join(a.dir, string(v.Name)+identityEnding)
+func (a *attendance) identity(cmd *cobra.Command, env Env, v ceremony.Invitation) (*custodian.Holder, error) {
+	path := filepath.Join(a.dir, string(v.Name)+custodian.IdentityEnding)
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return a.reopen(env, v, path)
 	}
-	id, err := ceremony.NewIdentity(string(v.Name))
+	h, err := custodian.NewHolder(string(v.Name))
 	if err != nil {
 		return nil, err
 	}
-	h := &Holder{Identity: id, path: path}
-	if err = cmp.Or(os.MkdirAll(a.dir, 0o700), vacant(path), id.Meet(v.Contact)); err == nil {
-		err = a.declared.declare(cmd, env, id)
+	if err = cmp.Or(os.MkdirAll(a.dir, 0o700), vacant(path), h.Meet(v.Contact)); err == nil {
+		err = a.declared.declare(cmd, env, h)
 	}
 	if err == nil {
-		h.passphrase, err = createIdentity(cmd, env, id, path, &a.phrase)
+		err = createIdentity(cmd, env, h, path, &a.phrase)
 	}
 	if err != nil {
 		h.Wipe()
 		return nil, err
 	}
-	progress(env).sayf("Your identity is in %s. Never send it to anybody.", path)
+	sayf(env, "Your identity is in %s. Never send it to anybody.", path)
 	return h, nil
 }
 
-func (a *attendance) reopen(env Env, v ceremony.Invitation, path string) (*Holder, error) {
+func (a *attendance) reopen(env Env, v ceremony.Invitation, path string) (*custodian.Holder, error) {
 	h, err := a.phrase.openOne(env, path)
 	if err != nil {
 		return nil, err
 	}
-	if known := h.Contacts(); h.Name() != v.Name || len(known) != 1 || known[0].ClusterID != v.ClusterID {
-		err = badUsage("%s is not for this invitation, and it may hold a share. Keep it, and use another folder: --out FOLDER", path)
-	} else if !slices.Equal(known[0].Addresses, v.Addresses) {
-		err = h.change(func(id *ceremony.Identity) error { return id.Meet(v.Contact) })
-	}
-	if err != nil {
+	if err := h.Resume(v); err != nil {
 		h.Wipe()
 		return nil, err
 	}
 	return h, nil
 }
 
-func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitation, h *Holder) error {
-	holders, say := []*Holder{h}, progress(env)
+func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitation, h *custodian.Holder) error {
+	holders, say := []*custodian.Holder{h}, progress(env)
 	api, err := dialAs(ctx, env, holders)
 	if err != nil {
 		return err
 	}
-	if err := awaitSeat(ctx, newTalk(api, Options{Pause: Every(time.Second)}, say), v.Offer(h.Public())); err != nil {
+	if err := custodian.AwaitSeat(ctx, api, v.Offer(h.Public()), say); err != nil {
 		return err
 	}
-	held, err := Genesis(ctx, api, holders, Options{Roster: a.words, Confirm: confirmWords(env)}, say)
+	held, err := custodian.Genesis(ctx, api, holders, custodian.Options{Roster: a.words, Confirm: confirmWords(env), Rows: cli.Rows}, say)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, unsealTime)
 	defer cancel()
-	report, err := Unseal(ctx, api, holders, Options{Confirm: confirm(env), Script: a.script}, say)
+	report, err := custodian.Unseal(ctx, api, holders, custodian.Options{Confirm: confirm(env), Script: a.script}, say)
 	if err == nil {
-		err = report.leftOut(nil)
+		err = report.LeftOut(nil)
 	}
 	next := "there is nothing to do: you have given your share to the nodes. When you are asked to unseal the cluster again, run:"
 	if err != nil { // the share must be kept all the same
 		next = "unseal the cluster once the problem below is solved:"
 	}
-	text := masterMade(ceremonyOf(held).Roster) + whatYouHold([]string{h.path}, next+"\n\n  conclave unseal --identity "+h.path)
+	text := masterMade(custodian.CeremonyOf(held).Roster) + whatYouHold([]string{h.Path()}, next+"\n\n  conclave unseal --identity "+h.Path())
 	return cmp.Or(err, env.PrintText(newCeremonyView(held), text))
-}
-
-// awaitSeat offers a card until a ceremony with it is open.
-func awaitSeat(ctx context.Context, t talk, o ceremony.Offer) error {
-	in := &vaultpb.OfferCardRequest{Offer: &vaultpb.CardOffer{Ticket: o.Ticket, Card: o.Card, Proof: o.Proof}}
-	return t.until(ctx, func() (string, error) {
-		reply, err := persist(ctx, t, t.api.OfferCard, in)
-		switch {
-		case err != nil:
-			return "", fmt.Errorf("sending your card: %w", err)
-		case reply.GetSeated():
-			return "", nil
-		case reply.GetClosed():
-			return "", fmt.Errorf("%w: it has started with another card under your name. If you ran this command before, go back to "+
-				"that folder. Otherwise somebody else used your invitation: tell the administrator and the other custodians now", ErrCeremony)
-		case reply.GetAccepted():
-			return "the other custodians to accept, and for the administrator to open the ceremony", nil
-		}
-		return "the administrator: their \"conclave ceremony host\" is not running, or has replaced this invitation", nil
-	})
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,10 +11,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/duration"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -54,7 +54,7 @@ func (f *identityFlags) register(cmd *cobra.Command) {
 }
 
 // open reads the identities; wipe ends all that were read, also after an error.
-func (f *identityFlags) open(env Env) (holders []*Holder, wipe func(), err error) {
+func (f *identityFlags) open(env Env) (holders []*custodian.Holder, wipe func(), err error) {
 	path := ""
 	ask, wipePhrase := f.phrase.source(env, func() string { return path })
 	wipe = func() {
@@ -71,7 +71,7 @@ func (f *identityFlags) open(env Env) (holders []*Holder, wipe func(), err error
 		if err != nil {
 			return holders, wipe, err
 		}
-		h.insteadOf = f.insteadOf
+		h.InsteadOf = f.insteadOf
 		holders = append(holders, h)
 	}
 	return holders, wipe, nil
@@ -80,13 +80,13 @@ func (f *identityFlags) open(env Env) (holders []*Holder, wipe func(), err error
 // orAsCustodian is for commands of administrators and custodians: who has no certificate may have an identity.
 func (f *identityFlags) orAsCustodian(err error, command string) error {
 	if len(f.files) == 0 && kind.Of(err) == kind.Unauthenticated {
-		return advised(err, "with an administrator's certificate, or as a custodian: "+command+" --identity FILE")
+		return custodian.Advised(err, "with an administrator's certificate, or as a custodian: "+command+" --identity FILE")
 	}
 	return err
 }
 
 // takePart connects as those whose identities are given.
-func (f *identityFlags) takePart(ctx context.Context, env Env, do func(vaultpb.CeremoniesClient, []*Holder) error) error {
+func (f *identityFlags) takePart(ctx context.Context, env Env, do func(vaultpb.CeremoniesClient, []*custodian.Holder) error) error {
 	holders, wipe, err := f.open(env)
 	defer wipe()
 	if err != nil {
@@ -99,39 +99,35 @@ func (f *identityFlags) takePart(ctx context.Context, env Env, do func(vaultpb.C
 	return do(api, holders)
 }
 
-func afterRoster(c *vaultpb.Ceremony, change RosterChange, identity string) string {
+func afterRoster(c *vaultpb.Ceremony, change custodian.RosterChange, identity string) string {
 	r := rosters.Of(c.GetRoster())
 	if c.GetPhase() != string(fsm.PhaseDone) {
 		return fmt.Sprintf("Roster version %d is signed by %d of %d custodians. Next, another one runs the same command.\n%s", r.Version, len(r.Signatures), r.Threshold, orByID(c.GetId()))
 	}
 	if change.Restart != 0 && len(change.Admit) == 0 {
-		return fmt.Sprintf("Roster version %d is in force. A node restarts without custodians within: %s.\n", r.Version, never(r.RestartWithin()))
+		return fmt.Sprintf("Roster version %d is in force. A node restarts without custodians within: %s.\n", r.Version,
+			custodian.RestartLimit(r.RestartWithin()))
 	}
-	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give the new ones their shares:\n\n  conclave ceremony unseal --identity %s\n", r.Version, nodeNames(r), r.Threshold, identity)
+	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give the new ones their shares:\n\n  "+
+		"conclave ceremony unseal --identity %s\n", r.Version, custodian.NodeNames(r), r.Threshold, identity)
 }
 
-func custodianNames(r fsm.Roster) string {
-	return strings.Join(each(r.Custodians, func(c fsm.Custodian) string { return string(c.Name) }), ", ")
-}
-
-func progress(env Env) Progress {
+func progress(env Env) custodian.Progress {
 	return func(text string) { warn(env.Stderr(), "%s", text) }
 }
 
 // dialAs connects as the first of the custodians who take part here, or, if there is none, as whom the environment says. Which of them is on the
 // line does not matter: each signs for itself.
-func dialAs(ctx context.Context, env Env, holders []*Holder) (vaultpb.CeremoniesClient, error) {
+func dialAs(ctx context.Context, env Env, holders []*custodian.Holder) (vaultpb.CeremoniesClient, error) {
 	conn, err := connect(ctx, env, holders)
 	return vaultpb.NewCeremoniesClient(conn), err
 }
 
-func connect(ctx context.Context, env Env, holders []*Holder) (grpc.ClientConnInterface, error) {
+func connect(ctx context.Context, env Env, holders []*custodian.Holder) (grpc.ClientConnInterface, error) {
 	if len(holders) == 0 {
 		return env.Dial(ctx)
 	}
-	conn, err := env.DialAs(ctx, string(holders[0].Name()), signer{holders[0]}, func(clusterID string) bool {
-		return !slices.ContainsFunc(holders, func(h *Holder) bool { _, pinned := h.Pinned(clusterID); return !pinned })
-	})
+	conn, err := env.DialAs(ctx, string(holders[0].Name()), holders[0].Signer(), custodian.Follow(holders...))
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +137,7 @@ func connect(ctx context.Context, env Env, holders []*Holder) (grpc.ClientConnIn
 // custodianConn says who it is that the cluster does not know, and by what it would.
 type custodianConn struct {
 	grpc.ClientConnInterface
-	holder *Holder
+	holder *custodian.Holder
 }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -156,7 +152,7 @@ func (c custodianConn) Invoke(ctx context.Context, method string, args, reply an
 		return kind.New(kind.Unauthenticated, fmt.Sprintf("the cluster does not know the key of custodian %s: %s", c.holder.Name(), why), map[string]string{kind.MetaNode: node, kind.MetaTry: try})
 	}
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline {
-		return advised(err,
+		return custodian.Advised(err,
 			"contact the operators: more than half of the nodes must be running and able to reach each other; then run the command again")
 	}
 	return err
@@ -165,7 +161,7 @@ func (c custodianConn) Invoke(ctx context.Context, method string, args, reply an
 func readCards(paths []string) ([]fsm.Custodian, error) {
 	var cards []fsm.Custodian
 	for _, path := range paths {
-		c, err := readCard(path)
+		c, err := custodian.ReadCard(path)
 		if err != nil {
 			return nil, badUsage("%v", err)
 		}
@@ -186,8 +182,8 @@ func (f *memberFlags) register(cmd *cobra.Command) {
 	f.identityFlags.register(cmd)
 }
 
-func (f *memberFlags) options(env Env) Options {
-	return Options{Without: f.without, Confirm: confirm(env)}
+func (f *memberFlags) options(env Env) custodian.Options {
+	return custodian.Options{Without: f.without, Confirm: confirm(env)}
 }
 
 // unsealTime bounds an unseal that nobody gave a --timeout: it waits for no other people, and a cluster that restarts has a leader again
@@ -235,18 +231,18 @@ func unsealCommand(env Env) *cobra.Command {
 				ctx, cancel = context.WithTimeout(ctx, unsealTime)
 				defer cancel()
 			}
-			explainSilence(ctx, conn, progress(env))
+			custodian.ExplainSilence(ctx, conn, progress(env))
 			o := f.options(env)
 			// A caller who supplies the passphrase expects no prompt, even at a terminal.
 			o.Script = !interactive(cmd) || f.phrase.file != "" || f.phrase.fd != noDescriptor
-			report, err := Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, o, progress(env))
+			report, err := custodian.Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, o, progress(env))
 			if report == nil || len(report.Nodes) == 0 {
 				return err
 			}
-			if failed := env.PrintText(report, report.text()); failed != nil || err != nil {
+			if failed := env.PrintText(report, report.Text()); failed != nil || err != nil {
 				return errors.Join(err, failed)
 			}
-			return report.leftOut(f.without)
+			return report.LeftOut(f.without)
 		},
 	}
 	f.register(cmd)
@@ -255,7 +251,7 @@ func unsealCommand(env Env) *cobra.Command {
 
 func rosterCommand(env Env) *cobra.Command {
 	var f memberFlags
-	var change RosterChange
+	var change custodian.RosterChange
 	var keys []string
 	var ceremony string
 	cmd := &cobra.Command{
@@ -272,10 +268,10 @@ func rosterCommand(env Env) *cobra.Command {
 			if len(f.files) == 0 {
 				return badUsage("--identity is needed")
 			}
-			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, holders []*custodian.Holder) error {
 				o := f.options(env)
 				o.Keys, o.Ceremony, o.Script = keys, ceremony, !interactive(cmd)
-				held, err := Roster(cmd.Context(), api, holders, change, o, progress(env))
+				held, err := custodian.Roster(cmd.Context(), api, holders, change, o, progress(env))
 				if err != nil {
 					return err
 				}
@@ -309,7 +305,7 @@ func statusCommand(env Env) *cobra.Command {
 		Short: "Show a ceremony; by default the latest, optionally filtered by --purpose",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*custodian.Holder) error {
 				id, err := wholeID(cmd.Context(), api, append(args, "")[0])
 				if err != nil {
 					return f.orAsCustodian(err, "conclave ceremony status")
@@ -341,12 +337,13 @@ func abortCommand(env Env) *cobra.Command {
 			if reason == "" {
 				return badUsage("--reason is needed: it goes into the minutes")
 			}
-			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*custodian.Holder) error {
 				id, err := wholeID(cmd.Context(), api, args[0])
 				if err != nil {
 					return f.orAsCustodian(err, "conclave ceremony abort "+args[0]+" --reason TEXT")
 				}
-				reply, err := api.AbortCeremony(cmd.Context(), &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: id, Reason: reason})
+				reply, err := api.AbortCeremony(cmd.Context(),
+					&vaultpb.AbortCeremonyRequest{RequestId: warrant.NewRequestID(time.Now()), Ceremony: id, Reason: reason})
 				if err != nil {
 					return f.orAsCustodian(fmt.Errorf("aborting the ceremony: %w", err), "conclave ceremony abort "+args[0]+" --reason TEXT")
 				}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -17,24 +17,28 @@ import (
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
-func (c *cluster) changes(t *testing.T, change custody.Change, o custody.Options, holders ...*custody.Holder) (custody.Changed, error) {
+func (c *cluster) changes(
+	t *testing.T, change custodian.Change, o custodian.Options, holders ...*custodian.Holder,
+) (custodian.Changed, error) {
 	t.Helper()
-	return custody.ChangeShares(within(t), func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }, holders, change, o, nil)
+	return custodian.ChangeShares(within(t), func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }, holders,
+		change, o, nil)
 }
 
-func noWait() custody.Options { o := quick(); o.NoWait = true; return o }
+func noWait() custodian.Options { o := quick(); o.NoWait = true; return o }
 
 // replacing has alice begin to replace carol by dave.
-func replacing(t *testing.T, newMaster bool) (*cluster, *people, custody.Change) {
+func replacing(t *testing.T, newMaster bool) (*cluster, *people, custodian.Change) {
 	t.Helper()
 	c, p, d := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "dave")
 	hold(t, c, 2, p)
 	p.holders, p.paths["dave"] = append(p.holders, d.holders...), d.paths["dave"]
-	begun, err := c.changes(t, custody.Change{NewMaster: newMaster, Reason: "carol leaves", Remove: []string{"carol"}, Add: d.cards}, noWait(), p.holders[0])
+	begun, err := c.changes(t, custodian.Change{NewMaster: newMaster, Reason: "carol leaves", Remove: []string{"carol"}, Add: d.cards},
+		noWait(), p.holders[0])
 	if err != nil || begun.Waiting != "1 more of bob, carol" {
 		t.Fatalf("it waits for %q: %v", begun.Waiting, err)
 	}
-	return c, p, custody.Change{NewMaster: newMaster}
+	return c, p, custodian.Change{NewMaster: newMaster}
 }
 
 // Nobody is there at the same time as anybody else, and each run of the program begins with the file.
@@ -52,7 +56,8 @@ func TestCustodiansComeOneAfterAnother(t *testing.T) {
 				}
 			}
 		}
-		if _, err := custody.Unseal(within(t), c.api, []*custody.Holder{p.open(t, "dave"), p.open(t, "bob")}, quick(), nil); err != nil || c.Node("n2").Seal.Ready() != nil {
+		if _, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{p.open(t, "dave"), p.open(t, "bob")}, quick(), nil); err != nil ||
+			c.Node("n2").Seal.Ready() != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,12 +101,12 @@ func TestNoShareGoesToAChangeThatIsShownWrong(t *testing.T) {
 			o.Roster = fsm.Fingerprint(fsm.RosterHash(open.Roster)).String()
 		}
 		c.lie = lie
-		if _, err := c.changes(t, join, o, p.holders[1]); !errors.Is(err, custody.ErrShown) && !errors.Is(err, custody.ErrCeremony) {
+		if _, err := c.changes(t, join, o, p.holders[1]); !errors.Is(err, custodian.ErrShown) && !errors.Is(err, custodian.ErrCeremony) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	c.lie = nil
-	if _, err := c.changes(t, join, custody.Options{Script: true}, p.holders[1]); err == nil || !strings.Contains(err.Error(), "--roster") {
+	if _, err := c.changes(t, join, custodian.Options{Script: true}, p.holders[1]); err == nil || !strings.Contains(err.Error(), "--roster") {
 		t.Errorf("a script that has compared nothing: %v", err)
 	}
 }
@@ -110,17 +115,18 @@ func TestItSaysWhenOnlyANewMasterHelps(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol", "dave")
 	hold(t, c, 2, p)
 	for i, step := range []struct {
-		change custody.Change
+		change custodian.Change
 		warned bool
 	}{
-		{custody.Change{Remove: []string{"dave"}}, false},
-		{custody.Change{Remove: []string{"carol"}}, true}, // both have shares of the genesis
-		{custody.Change{NewMaster: true}, false},
+		{custodian.Change{Remove: []string{"dave"}}, false},
+		{custodian.Change{Remove: []string{"carol"}}, true}, // both have shares of the genesis
+		{custodian.Change{NewMaster: true}, false},
 	} {
 		o, asked := noWait(), ""
 		o.Confirm = func(_ context.Context, question string) error { asked = question; return nil }
 		step.change.Reason = "the same words"
-		if done, err := c.changes(t, step.change, custody.Options{Confirm: o.Confirm, Pause: o.Pause}, p.holders[:max(2, 3-i)]...); err != nil || len(done.Chain) != i+2 {
+		if done, err := c.changes(t, step.change, custodian.Options{Confirm: o.Confirm, Pause: o.Pause},
+			p.holders[:max(2, 3-i)]...); err != nil || len(done.Chain) != i+2 {
 			t.Fatalf("change %d: %d rosters, %v", i, len(done.Chain), err)
 		}
 		if strings.Contains(asked, "carol, dave can still recover the master") != step.warned || rows(asked) > 23 {
@@ -133,10 +139,11 @@ func TestOldSharesAreKeptUntilSomebodySaysSo(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	hold(t, c, 2, p)
 	copied := p.open(t, "alice")
-	if _, err := c.changes(t, custody.Change{Reason: "fresh shares"}, quick(), p.holders...); err != nil {
+	if _, err := c.changes(t, custodian.Change{Reason: "fresh shares"}, quick(), p.holders...); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := custody.Drill(within(t), c.api, []*custody.Holder{copied}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "a copy from before") {
+	if _, err := custodian.Drill(within(t), c.api, []*custodian.Holder{copied}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) ||
+		!strings.Contains(err.Error(), "a copy from before") {
 		t.Errorf("a drill with an old copy: %v", err)
 	}
 	e := &terminal{t: t, cluster: c, answers: []string{"no", "yes"}}
@@ -174,7 +181,7 @@ func TestADrillNeedsTheShare(t *testing.T) {
 func TestTwoChangesAtOnce(t *testing.T) {
 	c, p, dave := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "dave")
 	start(t, c, 2, p)
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	e := &terminal{t: t, cluster: c}
@@ -207,23 +214,23 @@ func TestTwoChangesAtOnce(t *testing.T) {
 func TestNobodyVouchesForAStrangerUnderHisName(t *testing.T) {
 	c, p, stranger := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol"), newPeople(t, "bob")
 	start(t, c, 2, p)
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	var said strings.Builder
-	o, dial := quick(), func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
+	o, dial := quick(), func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
 	o.NoWait = true
-	begins := func(who int, change custody.Change) error {
-		_, err := custody.ChangeShares(within(t), dial, p.holders[who:who+1], change, o, func(text string) { said.WriteString(text) })
+	begins := func(who int, change custodian.Change) error {
+		_, err := custodian.ChangeShares(within(t), dial, p.holders[who:who+1], change, o, func(text string) { said.WriteString(text) })
 		return err
 	}
-	if err := begins(0, custody.Change{Reason: "a new laptop", Remove: []string{"bob"}, Add: stranger.cards}); err != nil {
+	if err := begins(0, custodian.Change{Reason: "a new laptop", Remove: []string{"bob"}, Add: stranger.cards}); err != nil {
 		t.Fatal(err)
 	}
-	if err := begins(1, custody.Change{}); !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "a card under your name") {
+	if err := begins(1, custodian.Change{}); !errors.Is(err, custodian.ErrShown) || !strings.Contains(err.Error(), "a card under your name") {
 		t.Error(err)
 	}
-	if err := begins(2, custody.Change{Reason: "three", Threshold: 3}); err != nil ||
+	if err := begins(2, custodian.Change{Reason: "three", Threshold: 3}); err != nil ||
 		strings.Count(said.String(), "Warning: alice has started") != 1 {
 		t.Errorf("%v: %s", err, said.String())
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -19,7 +21,7 @@ const changeHelp = "\n\nOne custodian starts the ceremony with --reason and the 
 	"The old shares stay valid until the last new share is stored. If you are interrupted, run the same command again. See: conclave help "
 
 func changeCustodiansCommand(env Env) *cobra.Command {
-	return changeCommand(env, Change{}, &cobra.Command{
+	return changeCommand(env, custodian.Change{}, &cobra.Command{
 		Use:   "change-custodians [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…",
 		Short: "Change the custodians or the threshold, keeping the same master key",
 		Long: "Deal new shares of the same master key. Old and new shares cannot be combined, so old shares are useless below the old " +
@@ -29,7 +31,7 @@ func changeCustodiansCommand(env Env) *cobra.Command {
 }
 
 func rotateMasterCommand(env Env) *cobra.Command {
-	return changeCommand(env, Change{NewMaster: true}, &cobra.Command{
+	return changeCommand(env, custodian.Change{NewMaster: true}, &cobra.Command{
 		Use: "rotate-master [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…", SuggestFor: []string{"rekey"},
 		Short: "Generate a new master key and rewrap every key under it",
 		Long: "Generate a new master key, for the same or different custodians. The nodes keep serving while they rewrap every key " +
@@ -37,9 +39,9 @@ func rotateMasterCommand(env Env) *cobra.Command {
 	})
 }
 
-func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
+func changeCommand(env Env, change custodian.Change, cmd *cobra.Command) *cobra.Command {
 	var f memberFlags
-	var o Options
+	var o custodian.Options
 	var cards []string
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -59,13 +61,15 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		o.Without, o.Confirm, o.Script = f.without, confirm(env), !interactive(cmd)
-		dial := func(h *Holder) (vaultpb.CeremoniesClient, error) { return dialAs(cmd.Context(), env, []*Holder{h}) }
-		done, err := ChangeShares(cmd.Context(), dial, holders, change, o, progress(env))
+		o.Without, o.Confirm, o.Rows, o.Script = f.without, confirm(env), cli.Rows, !interactive(cmd)
+		dial := func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) {
+			return dialAs(cmd.Context(), env, []*custodian.Holder{h})
+		}
+		done, err := custodian.ChangeShares(cmd.Context(), dial, holders, change, o, progress(env))
 		if err != nil {
 			return err
 		}
-		return env.PrintText(newCeremonyView(done.Ceremony), done.text(holders))
+		return env.PrintText(newCeremonyView(done.Ceremony), afterChange(done, holders))
 	}
 	cmd.Flags().StringVar(&change.Reason, "reason", "", "start the ceremony, with this reason")
 	listflag.LinesVar(cmd.Flags(), &cards, "add", "public card `file` of a new custodian (repeatable)")
@@ -78,13 +82,13 @@ func changeCommand(env Env, change Change, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// text says in few lines what was done, and what comes next.
-func (d Changed) text(holders []*Holder) string {
-	c := ceremonyOf(d.Ceremony)
+// afterChange says in few lines what was done, and what comes next.
+func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
+	c := custodian.CeremonyOf(d.Ceremony)
 	var files []string
 	for _, h := range holders {
 		if ceremony.CheckMember(c.Roster, h.Public()) == nil {
-			files = append(files, h.path)
+			files = append(files, h.Path())
 		}
 	}
 	switch {
@@ -97,13 +101,14 @@ func (d Changed) text(holders []*Holder) string {
 	case len(files) == 0:
 		return fmt.Sprintf("The custodians are %s now, and this identity is not one of them.\n\n"+
 			"Its earlier shares, even from an aborted ceremony, are usable until the master key is rotated. Keep the file secret.\n",
-			custodianNames(c.Roster))
+			custodian.CustodianNames(c.Roster))
 	}
-	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodianNames(c.Roster), c.Roster.Threshold)
+	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodian.CustodianNames(c.Roster),
+		c.Roster.Threshold)
 	if c.Purpose == fsm.PurposeRotation {
 		return text + whatYouHold(files, advice.RotationStep(d.Rotation))
 	}
-	if out := outside(d.Chain, c.Roster); out != "" {
+	if out := custodian.SharesOutside(d.Chain, c.Roster); out != "" {
 		text += "Warning: " + out + "\n\n"
 	}
 	return text + whatYouHold(files, "an administrator saves a backup. Once that is done, delete your old share, if you had one:\n\n"+

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -21,19 +21,20 @@ func TestOneCustodianStopsNobody(t *testing.T) {
 	dora, eve := requested(t, "dora"), requested(t, "eve")
 	for _, matter := range []struct {
 		purpose fsm.Purpose
-		begin   func(o custody.Options, h *custody.Holder) (*vaultpb.Ceremony, error)
+		begin   func(o custodian.Options, h *custodian.Holder) (*vaultpb.Ceremony, error)
 		other   func() error // carol proposes something else
 	}{
-		{fsm.PurposeAppointment, func(o custody.Options, h *custody.Holder) (*vaultpb.Ceremony, error) {
-			return custody.Appoint(within(t), c.as(t, h), []*custody.Holder{h}, dora, o, nil)
+		{fsm.PurposeAppointment, func(o custodian.Options, h *custodian.Holder) (*vaultpb.Ceremony, error) {
+			return custodian.Appoint(within(t), c.as(t, h), []*custodian.Holder{h}, dora, o, nil)
 		}, func() error {
-			_, err := custody.Appoint(within(t), c.as(t, carol), []*custody.Holder{carol}, eve, agreeing(), nil)
+			_, err := custodian.Appoint(within(t), c.as(t, carol), []*custodian.Holder{carol}, eve, agreeing(), nil)
 			return err
 		}},
-		{fsm.PurposeRoster, func(o custody.Options, h *custody.Holder) (*vaultpb.Ceremony, error) {
-			return custody.Roster(within(t), c.as(t, h), []*custody.Holder{h}, custody.RosterChange{Admit: []string{"n2"}}, o, nil)
+		{fsm.PurposeRoster, func(o custodian.Options, h *custodian.Holder) (*vaultpb.Ceremony, error) {
+			return custodian.Roster(within(t), c.as(t, h), []*custodian.Holder{h}, custodian.RosterChange{Admit: []string{"n2"}}, o, nil)
 		}, func() error {
-			_, err := custody.Roster(within(t), c.as(t, carol), []*custody.Holder{carol}, custody.RosterChange{Admit: []string{"n3"}}, agreeing(), nil)
+			_, err := custodian.Roster(within(t), c.as(t, carol), []*custodian.Holder{carol}, custodian.RosterChange{Admit: []string{"n3"}},
+				agreeing(), nil)
 			return err
 		}},
 	} {
@@ -45,17 +46,18 @@ func TestOneCustodianStopsNobody(t *testing.T) {
 		}
 		o := agreeing()
 		o.Confirm = func(context.Context, string) error { return c.end(t, carol, matter.purpose, "ha") }
-		if _, err := matter.begin(o, alice); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked") {
+		if _, err := matter.begin(o, alice); !errors.Is(err, custodian.ErrCeremony) ||
+			!strings.Contains(err.Error(), "ended while you were asked") {
 			t.Fatalf("%s: carol ended hers while alice was asked: %v", matter.purpose, err)
 		}
 		if err := matter.other(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := matter.begin(agreeing(), alice); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "--ceremony new") {
+		if _, err := matter.begin(agreeing(), alice); !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "--ceremony new") {
 			t.Fatalf("%s: something else waits, and alice is not told: %v", matter.purpose, err)
 		}
 		o = agreeing()
-		o.Ceremony = custody.Another
+		o.Ceremony = custodian.Another
 		hers, err := matter.begin(o, alice)
 		if err != nil {
 			t.Fatalf("%s: alice begins one of her own: %v", matter.purpose, err)
@@ -71,14 +73,14 @@ func TestOneCustodianStopsNobody(t *testing.T) {
 			t.Error("a roster that is in force was signed again")
 		}
 		o.Ceremony = "7c1e9f3a-0000-4000-8000-000000000000"
-		if _, err := matter.begin(o, bob); !errors.Is(err, custody.ErrCeremony) {
+		if _, err := matter.begin(o, bob); !errors.Is(err, custodian.ErrCeremony) {
 			t.Errorf("%s: a ceremony that nobody began: %v", matter.purpose, err)
 		}
 	}
 }
 
 // agreeing is somebody who says yes to everything.
-func agreeing() custody.Options {
+func agreeing() custodian.Options {
 	o := quick()
 	o.Confirm = func(context.Context, string) error { return nil }
 	return o

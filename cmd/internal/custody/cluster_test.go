@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -50,7 +50,7 @@ func (c *cluster) dial(change func(*client.Config)) grpc.ClientConnInterface {
 }
 
 // as calls with a custodian's own key: an appointment is no administrator's business.
-func (c *cluster) as(t *testing.T, h *custody.Holder) vaultpb.CeremoniesClient {
+func (c *cluster) as(t *testing.T, h *custodian.Holder) vaultpb.CeremoniesClient {
 	t.Helper()
 	return vaultpb.NewCeremoniesClient(c.dial(func(cfg *client.Config) {
 		var err error
@@ -61,7 +61,7 @@ func (c *cluster) as(t *testing.T, h *custody.Holder) vaultpb.CeremoniesClient {
 }
 
 // holderKey is a custodian's key as crypto wants it.
-type holderKey struct{ h *custody.Holder }
+type holderKey struct{ h *custodian.Holder }
 
 func (k holderKey) Public() crypto.PublicKey { return ed25519.PublicKey(k.h.Public().SigningKey) }
 
@@ -72,7 +72,7 @@ func (k holderKey) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byt
 func (c *cluster) state() *fsm.State { return c.Node("n1").Replica.State() }
 
 // end has a custodian end the ceremony of a purpose that is open.
-func (c *cluster) end(t *testing.T, h *custody.Holder, p fsm.Purpose, reason string) error {
+func (c *cluster) end(t *testing.T, h *custodian.Holder, p fsm.Purpose, reason string) error {
 	t.Helper()
 	open, ok := c.state().Ceremonies().Open(p)
 	if !ok {

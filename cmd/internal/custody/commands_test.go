@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/fsm"
@@ -368,11 +369,11 @@ func TestCeremoniesByCommand(t *testing.T) {
 	says("Unsealed: n1.")
 	keys, _ := n2.Replica.State().Node("n2")
 	admit := append([]string{"ceremony", "roster", "--admit", "n2"}, identities...)
-	if err := e.run(append(admit, "--key", strings.Repeat("0000-", 15)+"0000")...); !errors.Is(err, custody.ErrShown) {
+	if err := e.run(append(admit, "--key", strings.Repeat("0000-", 15)+"0000")...); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("other keys than the machine shows: %v", err)
 	}
 	e.answers = []string{"no"}
-	if err := e.run(admit...); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "--key FINGERPRINT") {
+	if err := e.run(admit...); !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "--key FINGERPRINT") {
 		t.Errorf("nobody compared the keys: %v", err)
 	}
 	if s := e.must(append(admit, "--key", keys.RosterNode().Fingerprint().String())...); s["phase"] != "done" {
@@ -405,14 +406,14 @@ func TestTheCardIsNoIdentity(t *testing.T) {
 	e := &terminal{t: t}
 	path := filepath.Join(t.TempDir(), "alice.id")
 	e.must("custodian", "new", "--name", "alice", "--out", path)
-	if _, err := custody.OpenHolder(path+".pub", nil); !isUsage(err) || !strings.Contains(err.Error(), "is the public card of alice") {
+	if _, err := custodian.OpenHolder(path+".pub", nil); !isUsage(err) || !strings.Contains(err.Error(), "is the public card of alice") {
 		t.Errorf("the card: %v", err)
 	}
 	pipe := path + ".pipe"
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := custody.OpenHolder(pipe, nil); err == nil {
+	if _, err := custodian.OpenHolder(pipe, nil); err == nil {
 		t.Error("a pipe is an identity")
 	}
 }
@@ -432,7 +433,7 @@ func TestShowSaysWhatACopyIsWorth(t *testing.T) {
 	id, _, _ := spoilt(t, c, p)
 	says("alice.before", "has no share")
 	says("alice.after", "ceremony "+id+" had not finished")
-	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{p.open(t, "alice"), p.open(t, "bob")}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	says("alice", "")

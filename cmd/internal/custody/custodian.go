@@ -7,18 +7,17 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -70,7 +69,7 @@ func viewOf(c fsm.Custodian) custodianView {
 	}
 }
 
-func identityView(id *ceremony.Identity) custodianView {
+func identityView(id *custodian.Holder) custodianView {
 	v := viewOf(id.Public())
 	for _, p := range id.Pins() {
 		v.Clusters = append(v.Clusters, pinView{p.ClusterID, hex.EncodeToString(p.Roster[:]), p.Version})
@@ -94,7 +93,7 @@ func newCommand(env Env) *cobra.Command {
 			if name == "" || out == "" {
 				return badUsage("--name and --out are needed")
 			}
-			id, err := ceremony.NewIdentity(name)
+			id, err := custodian.NewHolder(name)
 			if err != nil {
 				return badUsage("%v", err)
 			}
@@ -135,25 +134,24 @@ func warn(w io.Writer, format string, args ...any) {
 	}
 }
 
-// createIdentity writes a new identity file. It returns the chosen passphrase, which the caller wipes even after an error.
-func createIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path string, phrase *passphraseFlags) ([]byte, error) {
+// createIdentity writes a new identity file.
+func createIdentity(cmd *cobra.Command, env Env, id *custodian.Holder, path string, phrase *passphraseFlags) error {
 	harden.Holder(env.Stderr())
 	chosen, err := phrase.choose(cmd, env)
+	defer clear(chosen)
 	if err == nil {
-		err = id.Create(path, chosen)
+		err = id.Save(path, chosen)
 	}
 	if err == nil && len(chosen) == 0 {
 		warn(env.Stderr(),
 			"warning: %s is not encrypted: anyone who reads it has your share. To encrypt it: conclave custodian passphrase %[1]s", path)
 	}
-	return chosen, err
+	return err
 }
 
 // writeIdentity has a passphrase chosen, and makes the file of a new identity, and that of its card unless public is empty.
-func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, public string, phrase *passphraseFlags) (custodianView, error) {
-	chosen, err := createIdentity(cmd, env, id, path, phrase)
-	defer clear(chosen)
-	if err != nil {
+func writeIdentity(cmd *cobra.Command, env Env, id *custodian.Holder, path, public string, phrase *passphraseFlags) (custodianView, error) {
+	if err := createIdentity(cmd, env, id, path, phrase); err != nil {
 		return custodianView{}, err
 	}
 	if public != "" {
@@ -163,7 +161,7 @@ func writeIdentity(cmd *cobra.Command, env Env, id *ceremony.Identity, path, pub
 		}
 	}
 	view := identityView(id)
-	view.Identity, view.Public, view.Encrypted = path, public, len(chosen) > 0
+	view.Identity, view.Public, view.Encrypted = path, public, id.Encrypted()
 	return view, nil
 }
 
@@ -182,7 +180,7 @@ func passphraseCommand(env Env) *cobra.Command {
 				return err
 			}
 			defer h.Wipe()
-			if err := h.writable(); err != nil {
+			if err := h.Writable(); err != nil {
 				return err
 			}
 			chosen, err := next.choose(cmd, env)
@@ -193,7 +191,7 @@ func passphraseCommand(env Env) *cobra.Command {
 			if len(chosen) == 0 {
 				return badUsage("there is no new passphrase, and nothing was changed; in scripts: --new-passphrase-file")
 			}
-			if err := h.Reencrypt(args[0], h.passphrase, chosen); err != nil {
+			if err := h.SetPassphrase(chosen); err != nil {
 				return err
 			}
 			warn(env.Stderr(), "%s has the new passphrase. Replace your copies of the file, and destroy the old ones.", args[0])
@@ -225,7 +223,7 @@ func showCommand(env Env) *cobra.Command {
 }
 
 func showFile(env Env, path string, phrase *passphraseFlags) (custodianView, error) {
-	if c, err := readCard(path); err == nil {
+	if c, err := custodian.ReadCard(path); err == nil {
 		view := viewOf(c)
 		view.Public = path
 		return view, nil
@@ -238,50 +236,23 @@ func showFile(env Env, path string, phrase *passphraseFlags) (custodianView, err
 	for _, doubt := range doubts(h) {
 		warn(env.Stderr(), "%s", doubt)
 	}
-	view := identityView(h.Identity)
-	view.Identity, view.Encrypted = path, len(h.passphrase) > 0
+	view := identityView(h)
+	view.Identity, view.Encrypted = path, h.Encrypted()
 	return view, nil
 }
 
 // doubts says what keeps a copy of an identity file from opening a cluster.
-func doubts(h *Holder) (all []string) {
+func doubts(h *custodian.Holder) (all []string) {
 	shares := h.Shares()
 	if len(shares) == 0 {
 		return []string{fmt.Sprintf("%s has no share, so it cannot unseal a cluster. If %s has taken part in a ceremony, this copy "+
-			"predates it: keep a later one.", h.path, h.Name())}
+			"predates it: keep a later one.", h.Path(), h.Name())}
 	}
 	for _, s := range shares {
 		if _, finished := h.Pinned(s.ClusterID); !finished {
 			all = append(all, fmt.Sprintf("When %s was written, ceremony %s had not finished. If it was aborted, its share cannot unseal the "+
-				"cluster: keep a later copy.", h.path, s.Ceremony))
+				"cluster: keep a later copy.", h.Path(), s.Ceremony))
 		}
 	}
 	return all
-}
-
-// cardBytes is more than a card has: what is longer is none, and is not read to its end.
-const cardBytes = 1024
-
-func readCard(path string) (fsm.Custodian, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return fsm.Custodian{}, fmt.Errorf("reading a public card: %w", err)
-	}
-	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, cardBytes))
-	if err != nil {
-		return fsm.Custodian{}, fmt.Errorf("reading a public card: %w", err)
-	}
-	defer clear(content) // it may be an identity, given by mistake
-	text := textfile.Unmarked(content)
-	defer clear(text)
-	c, err := ceremony.ParsePublic(text)
-	if err != nil && ceremony.IsIdentity(text) {
-		return fsm.Custodian{}, badUsage("%s is a custodian's secret identity, and not the card, which ends in .card or .pub. If somebody "+
-			"sent it to you, it is not secret any more: they must create a new identity", path)
-	}
-	if err != nil {
-		return fsm.Custodian{}, fmt.Errorf("reading %s: %w", path, err)
-	}
-	return c, nil
 }

@@ -1,12 +1,6 @@
-// Package custody is what a custodian's program does: accept an invitation, take part in a genesis, give a share to an unseal, sign
-// the next roster, change custodians or the master, drill, write a paper, check minutes. It has the commands "conclave custodian" and "conclave ceremony".
+// Package custody has the commands "conclave custodian" and "conclave ceremony". They parse flags, ask and print. The protocol and
+// its checks are in cmd/internal/custodian.
 //
-// It trusts no node. Rosters are followed from the hash that the identity pinned, transcripts are recomputed, shares are verified
-// before they are stored or given, and a share is encrypted only to exchange keys of a roster that custodians signed, of nodes that more than half of that roster have
-// just called members (fresh.go). Whatever does not verify ends the ceremony for this custodian, with an error that says what was shown.
-//
-// It is not the cryptography (vault/ceremony), nor the connection (Env).
-//
-// Functions block until their ceremony needs nothing more of the given identities. The one goroutine that they start watches the ceremony while a
-// person is asked about it, and ends before the answer is used.
+// Three secrets pass through the commands: the passphrase as it is typed, the words of a paper backup (paper.go), and the use of a
+// custodian's signing key for TLS and approvals, as a crypto.Signer.
 package custody

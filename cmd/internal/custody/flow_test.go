@@ -14,7 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,7 +26,7 @@ import (
 type people struct {
 	paths   map[string]string
 	cards   []fsm.Custodian
-	holders []*custody.Holder
+	holders []*custodian.Holder
 }
 
 func newPeople(t *testing.T, names ...string) *people {
@@ -47,9 +48,9 @@ func newPeople(t *testing.T, names ...string) *people {
 }
 
 // open reads the identity's file anew, as another run of the program would.
-func (p *people) open(t *testing.T, name string) *custody.Holder {
+func (p *people) open(t *testing.T, name string) *custodian.Holder {
 	t.Helper()
-	h, err := custody.OpenHolder(p.paths[name], nil)
+	h, err := custodian.OpenHolder(p.paths[name], nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,9 +60,10 @@ func (p *people) open(t *testing.T, name string) *custody.Holder {
 
 // quick waits for nothing: what a custodian waits for happens in other goroutines or in its own calls.
 // Whoever is asked finds the fingerprints right, and knows of no node that is down.
-func quick() custody.Options {
-	return custody.Options{
+func quick() custodian.Options {
+	return custodian.Options{
 		Pause: func(ctx context.Context) error { return ctx.Err() },
+		Rows:  cli.Rows,
 		Confirm: func(_ context.Context, question string) error {
 			if !strings.Contains(question, "fingerprint") && !strings.Contains(question, "Words:") {
 				return errors.New("no: " + question)
@@ -80,7 +82,7 @@ func within(t *testing.T) context.Context {
 
 func start(t *testing.T, c *cluster, threshold uint32, p *people) *vaultpb.Ceremony {
 	t.Helper()
-	started, err := custody.StartGenesis(within(t), c.api, custody.Opening{Threshold: threshold, Custodians: p.cards, TTL: time.Hour})
+	started, err := custodian.StartGenesis(within(t), c.api, custodian.Opening{Threshold: threshold, Custodians: p.cards, TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +92,7 @@ func start(t *testing.T, c *cluster, threshold uint32, p *people) *vaultpb.Cerem
 func hold(t *testing.T, c *cluster, threshold uint32, p *people) {
 	t.Helper()
 	start(t, c, threshold, p)
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -103,7 +105,7 @@ func TestGenesisAndUnseal(t *testing.T) {
 	var programs sync.WaitGroup
 	for _, h := range p.holders {
 		programs.Go(func() {
-			done, err := custody.Genesis(within(t), c.api, []*custody.Holder{h}, quick(), nil)
+			done, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{h}, quick(), nil)
 			if err != nil || done.GetPhase() != string(fsm.PhaseDone) {
 				t.Errorf("%s: phase %s, %v", h.Name(), done.GetPhase(), err)
 			}
@@ -113,7 +115,7 @@ func TestGenesisAndUnseal(t *testing.T) {
 
 	var said []string
 	tell := func(text string) { said = append(said, text) }
-	first, err := custody.Unseal(within(t), c.api, []*custody.Holder{p.open(t, "carol")}, quick(), tell)
+	first, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{p.open(t, "carol")}, quick(), tell)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +127,7 @@ func TestGenesisAndUnseal(t *testing.T) {
 	if !strings.Contains(strings.Join(said, "\n"), "node n2 needs 1 more of 2 shares") {
 		t.Errorf("it is not said what is missing: %q", said)
 	}
-	second, err := custody.Unseal(within(t), c.api, []*custody.Holder{p.open(t, "alice")}, quick(), tell)
+	second, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{p.open(t, "alice")}, quick(), tell)
 	if err != nil || second.Ceremony != first.Ceremony {
 		t.Fatalf("ceremony %s after %s: %v", second.Ceremony, first.Ceremony, err)
 	}
@@ -141,7 +143,7 @@ func TestGenesisAfterAnAbortedOne(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	started := start(t, c, 2, p)
 	c.lie = dealing(func(d *vaultpb.Deal) { d.Shares[1].Ciphertext = []byte("damaged") })
-	_, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil)
+	_, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil)
 	if !errors.Is(err, ceremony.ErrOpen) || !strings.Contains(err.Error(), "custodian bob") || !strings.Contains(err.Error(), "ceremony abort "+started.GetId()) {
 		t.Fatalf("a damaged share: %v", err)
 	}
@@ -150,11 +152,11 @@ func TestGenesisAfterAnAbortedOne(t *testing.T) {
 	}
 	c.lie = nil
 	c.Propose(fsm.AbortCeremony{Ceremony: fsm.CeremonyID(started.GetId()), Reason: "damaged share"})
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("taking part in an aborted one: %v", err)
 	}
 	hold(t, c, 2, p)
-	report, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil)
+	report, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
 	if err != nil || !report.Nodes[0].Unsealed {
 		t.Errorf("%+v, %v", report, err)
 	}
@@ -175,8 +177,8 @@ func TestGenesisRefusesBadDeals(t *testing.T) {
 		deal func(*vaultpb.Deal)
 		want error
 	}{
-		"transcript":  {func(d *vaultpb.Deal) { d.Transcript[0] ^= 1 }, custody.ErrShown},
-		"commitments": {func(d *vaultpb.Deal) { d.Commitments[1] = d.Commitments[0] }, custody.ErrShown},
+		"transcript":  {func(d *vaultpb.Deal) { d.Transcript[0] ^= 1 }, custodian.ErrShown},
+		"commitments": {func(d *vaultpb.Deal) { d.Commitments[1] = d.Commitments[0] }, custodian.ErrShown},
 		"swapped": {func(d *vaultpb.Deal) {
 			d.Shares[0].Ciphertext, d.Shares[1].Ciphertext = d.Shares[1].Ciphertext, d.Shares[0].Ciphertext
 		}, ceremony.ErrOpen},
@@ -185,7 +187,7 @@ func TestGenesisRefusesBadDeals(t *testing.T) {
 			c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 			start(t, c, 2, p)
 			c.lie = dealing(lie.deal)
-			if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
+			if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
 				t.Fatalf("%v, want %v", err, lie.want)
 			}
 			latest, _ := c.state().Ceremonies().Latest(fsm.PurposeGenesis)
@@ -211,7 +213,7 @@ func TestGenesisRefusesAShareOffThePolynomial(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.lie = dealing(func(d *vaultpb.Deal) { d.Shares[0].Ciphertext = other })
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, ceremony.ErrShare) {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, ceremony.ErrShare) {
 		t.Fatal(err)
 	}
 }
@@ -240,7 +242,7 @@ func TestGenesisRefusesAChangingCeremony(t *testing.T) {
 					c.lie = func(m *vaultpb.Ceremony) { lie(c, m) }
 				}
 			}
-			if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), after); !errors.Is(err, custody.ErrShown) {
+			if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), after); !errors.Is(err, custodian.ErrShown) {
 				t.Fatal(err)
 			}
 		})
@@ -251,8 +253,8 @@ func TestGenesisChecksTheRosterFirst(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	started := start(t, c, 2, p)
 	stranger := newPeople(t, "alice")
-	take := func(h *custody.Holder, o custody.Options) error {
-		_, err := custody.Genesis(within(t), c.api, []*custody.Holder{h}, o, nil)
+	take := func(h *custodian.Holder, o custodian.Options) error {
+		_, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{h}, o, nil)
 		return err
 	}
 	if err := take(stranger.holders[0], quick()); !errors.Is(err, ceremony.ErrNotInRoster) {
@@ -260,7 +262,7 @@ func TestGenesisChecksTheRosterFirst(t *testing.T) {
 	}
 	o := quick()
 	o.Roster = strings.Repeat("0", 64)
-	if err := take(p.holders[0], o); !errors.Is(err, custody.ErrShown) {
+	if err := take(p.holders[0], o); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("another roster than agreed: %v", err)
 	}
 	open, _ := c.state().Ceremonies().Get(fsm.CeremonyID(started.GetId()))
@@ -268,11 +270,11 @@ func TestGenesisChecksTheRosterFirst(t *testing.T) {
 		t.Error("somebody committed")
 	}
 	c.lie = func(m *vaultpb.Ceremony) { m.Dealer = "elsewhere" }
-	if err := take(p.holders[0], quick()); !errors.Is(err, custody.ErrShown) {
+	if err := take(p.holders[0], quick()); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("a dealer outside the roster: %v", err)
 	}
 	c.lie = func(m *vaultpb.Ceremony) { m.Roster.Version = 2 }
-	if err := take(p.holders[0], quick()); !errors.Is(err, custody.ErrShown) {
+	if err := take(p.holders[0], quick()); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("no genesis roster: %v", err)
 	}
 }
@@ -284,7 +286,7 @@ func TestGenesisWithTheAgreedRoster(t *testing.T) {
 	hash := fsm.RosterHash(open.Roster)
 	o := quick()
 	o.Roster = strings.ToUpper(hex.EncodeToString(hash[:]))
-	if _, err := custody.Genesis(within(t), c.api, p.holders, o, nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, o, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -296,11 +298,11 @@ func TestGenesisInterruptedBeforeTheReveal(t *testing.T) {
 	ctx, cancel := context.WithCancel(within(t))
 	o := quick()
 	o.Pause = func(ctx context.Context) error { cancel(); return ctx.Err() }
-	alice := []*custody.Holder{p.holders[0]}
-	if _, err := custody.Genesis(ctx, c.api, alice, o, nil); !errors.Is(err, context.Canceled) {
+	alice := []*custodian.Holder{p.holders[0]}
+	if _, err := custodian.Genesis(ctx, c.api, alice, o, nil); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	done, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.holders[1]}, quick(), nil)
+	done, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{p.open(t, "alice"), p.holders[1]}, quick(), nil)
 	if err != nil || done.GetPhase() != string(fsm.PhaseDone) {
 		t.Fatal(err)
 	}
@@ -318,7 +320,7 @@ func TestNothingIsSignedBeforeAPersonAgrees(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := custody.Genesis(within(t), c.api, p.holders[:1], o, nil); err == nil || !strings.Contains(asked, mention) {
+		if _, err := custodian.Genesis(within(t), c.api, p.holders[:1], o, nil); err == nil || !strings.Contains(asked, mention) {
 			t.Errorf("asked %q, and went on with %v", asked, err)
 		}
 	}
@@ -333,8 +335,8 @@ func TestGenesisEndsWithTheCeremony(t *testing.T) {
 	start(t, c, 2, p)
 	o := quick()
 	o.Now = func() time.Time { return time.Now().Add(2 * time.Hour) }
-	_, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.holders[0]}, o, nil)
-	if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "without bob;") {
+	_, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{p.holders[0]}, o, nil)
+	if !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "without bob;") {
 		t.Fatal(err)
 	}
 }
@@ -342,7 +344,7 @@ func TestGenesisEndsWithTheCeremony(t *testing.T) {
 func TestUnsealNamesTheCustodianOfABadShare(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob")
 	hold(t, c, 2, p)
-	var report *custody.UnsealReport
+	var report *custodian.UnsealReport
 	var err error
 	for i, node := range []string{"n1", "n2"} { // the node that is called refuses the call, the other one says so in its verdict
 		c.give = func(in *vaultpb.SubmitShareRequest) {
@@ -353,14 +355,14 @@ func TestUnsealNamesTheCustodianOfABadShare(t *testing.T) {
 			}
 			in.Signature = p.open(t, in.GetCustodian()).Sign(ceremony.BundleMessage(fsm.CeremonyID(in.GetCeremony()), fsm.CustodianName(in.GetCustodian()), bundle))
 		}
-		report, err = custody.Unseal(within(t), c.api, p.holders, quick(), nil)
+		report, err = custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
 		for _, who := range []string{"alice", "bob"} { // who has a turn although alice was refused
 			if want := "the share of custodian " + who + " on node " + node; err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, and not %q", err, want)
 			}
 		}
 	}
-	if !errors.Is(err, custody.ErrRefused) || len(report.Nodes) != 2 || !report.Nodes[0].Unsealed || report.Nodes[1].Unsealed {
+	if !errors.Is(err, custodian.ErrRefused) || len(report.Nodes) != 2 || !report.Nodes[0].Unsealed || report.Nodes[1].Unsealed {
 		t.Errorf("%+v, %v", report, err)
 	}
 }
@@ -369,7 +371,7 @@ func TestUnsealReportsNodesThatAreAway(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2", "n3"), newPeople(t, "alice", "bob")
 	hold(t, c, 2, p)
 	c.Down("n2")
-	report, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil)
+	report, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -378,7 +380,7 @@ func TestUnsealReportsNodesThatAreAway(t *testing.T) {
 	}
 	// It comes back: the same flow unseals it while the other goes on.
 	c.Up("n2")
-	if report, err = custody.Unseal(within(t), c.api, p.holders, quick(), nil); err != nil || !report.Nodes[1].Unsealed {
+	if report, err = custodian.Unseal(within(t), c.api, p.holders, quick(), nil); err != nil || !report.Nodes[1].Unsealed {
 		t.Errorf("%+v, %v", report, err)
 	}
 }
@@ -386,24 +388,25 @@ func TestUnsealReportsNodesThatAreAway(t *testing.T) {
 // TestThePinIsTheRootOfTrust: alice's second file says that a cluster of this name began with other custodians.
 func TestThePinIsTheRootOfTrust(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
-	if _, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("before a genesis: %v", err)
 	}
-	elsewhere := []*custody.Holder{p.open(t, "alice")}
+	elsewhere := []*custodian.Holder{p.open(t, "alice")}
 	if err := elsewhere[0].PinRoster(c.ID, [32]byte{1}); err != nil {
 		t.Fatal(err)
 	}
 	start(t, c, 2, p)
-	if _, err := custody.Genesis(within(t), c.api, elsewhere, quick(), nil); !errors.Is(err, ceremony.ErrPin) {
+	if _, err := custodian.Genesis(within(t), c.api, elsewhere, quick(), nil); !errors.Is(err, ceremony.ErrPin) {
 		t.Errorf("a second genesis: %v", err)
 	}
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	if id := p.open(t, "alice"); len(id.Pins()) != 1 || len(id.Shares()) != 1 {
 		t.Errorf("after it the file has %d pins and %d shares", len(id.Pins()), len(id.Shares()))
 	}
-	if report, err := custody.Unseal(within(t), c.api, elsewhere, quick(), nil); !errors.Is(err, ceremony.ErrPin) || len(c.given) != 0 || report.Ceremony != "" {
+	if report, err := custodian.Unseal(within(t), c.api, elsewhere, quick(), nil); !errors.Is(err, ceremony.ErrPin) || len(c.given) != 0 ||
+		report.Ceremony != "" {
 		t.Errorf("an unseal: %v, shares for %q", err, c.given)
 	}
 }
@@ -416,11 +419,11 @@ func TestUnsealChecksTheShareFirst(t *testing.T) {
 		master func(*vaultpb.Master)
 		want   error
 	}{
-		"commitments": {func(m *vaultpb.Master) { m.Commitments[1] = m.Commitments[0] }, custody.ErrShown},
-		"threshold":   {func(m *vaultpb.Master) { m.Threshold = 1 }, custody.ErrShown},
+		"commitments": {func(m *vaultpb.Master) { m.Commitments[1] = m.Commitments[0] }, custodian.ErrShown},
+		"threshold":   {func(m *vaultpb.Master) { m.Threshold = 1 }, custodian.ErrShown},
 	} {
 		c.master = lie.master
-		if _, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
+		if _, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, lie.want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -434,12 +437,12 @@ func TestRosterAdmitsANode(t *testing.T) {
 	hold(t, c, 2, p)
 	c.Join("n2")
 	admit := func(who string, names ...string) (*vaultpb.Ceremony, error) {
-		return custody.Roster(within(t), c.api, []*custody.Holder{p.open(t, who)}, custody.RosterChange{Admit: names}, quick(), nil)
+		return custodian.Roster(within(t), c.api, []*custodian.Holder{p.open(t, who)}, custodian.RosterChange{Admit: names}, quick(), nil)
 	}
-	if _, err := admit("alice", "n9"); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := admit("alice", "n9"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("a node that is not there: %v", err)
 	}
-	if _, err := admit("alice", "n1"); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := admit("alice", "n1"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("a node that is in the roster: %v", err)
 	}
 	open, err := admit("alice", "n2")
@@ -447,14 +450,14 @@ func TestRosterAdmitsANode(t *testing.T) {
 		t.Fatalf("phase %s, %v", open.GetPhase(), err)
 	}
 	c.Join("n3")
-	if _, err := admit("bob", "n3"); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := admit("bob", "n3"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("signing another roster than asked for: %v", err)
 	}
 	done, err := admit("bob", "n2")
 	if err != nil || done.GetPhase() != string(fsm.PhaseDone) || done.GetId() != open.GetId() {
 		t.Fatalf("phase %s, %v", done.GetPhase(), err)
 	}
-	report, err := custody.Unseal(within(t), c.api, p.holders[:2], quick(), nil)
+	report, err := custodian.Unseal(within(t), c.api, p.holders[:2], quick(), nil)
 	if err != nil || len(report.Nodes) != 3 || !report.Nodes[1].Unsealed || !report.Nodes[2].Unsealed {
 		t.Errorf("%+v, %v", report, err)
 	}
@@ -472,7 +475,7 @@ func TestAReplacedNode(t *testing.T) {
 	c.remove(t, "n3")
 	c.Join("n3")
 	var said []string
-	report, err := custody.Unseal(within(t), c.api, p.holders[:2], quick(), func(text string) { said = append(said, text) })
+	report, err := custodian.Unseal(within(t), c.api, p.holders[:2], quick(), func(text string) { said = append(said, text) })
 	if err != nil || len(report.Nodes) != 4 || !report.Nodes[1].Unsealed {
 		t.Fatalf("%+v, %v", report, err)
 	}
@@ -492,21 +495,23 @@ func TestAReplacedNode(t *testing.T) {
 	if !slices.Equal(c.given, []string{"n1", "n4", "n5", "n1", "n4", "n5"}) {
 		t.Errorf("shares for %q, but n2 and n3 are not in the roster and in the cluster", c.given)
 	}
-	if _, err := custody.Roster(within(t), c.api, p.holders[:2], custody.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, p.holders[:2], custodian.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	roster, _ := c.state().Roster()
-	if report, err = custody.Unseal(within(t), c.api, p.holders[:2], quick(), nil); err != nil || c.Node("n3").Seal.Ready() != nil || len(roster.Nodes) != 4 {
+	if report, err = custodian.Unseal(within(t), c.api, p.holders[:2], quick(), nil); err != nil || c.Node("n3").Seal.Ready() != nil ||
+		len(roster.Nodes) != 4 {
 		t.Errorf("%d nodes in the next roster; %+v, %v", len(roster.Nodes), report, err)
 	}
 	c.Join("n6")
 	c.remove(t, "n3")
-	if _, err := custody.Roster(within(t), c.api, p.holders[1:], custody.RosterChange{}, quick(), nil); err == nil || !strings.Contains(err.Error(), "Out of it: n3") {
+	if _, err := custodian.Roster(within(t), c.api, p.holders[1:], custodian.RosterChange{}, quick(), nil); err == nil ||
+		!strings.Contains(err.Error(), "Out of it: n3") {
 		t.Errorf("signed without a question: %v", err)
 	}
 	script := quick()
 	script.Script = true
-	if _, err := custody.Roster(within(t), c.api, p.holders[1:], custody.RosterChange{}, script, nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, p.holders[1:], custodian.RosterChange{}, script, nil); err != nil {
 		t.Errorf("a roster without who left: %v", err)
 	}
 	if roster, _ := c.state().Roster(); len(roster.Nodes) != 3 {
@@ -517,7 +522,8 @@ func TestAReplacedNode(t *testing.T) {
 func TestStartGenesisChecksWhatWasStarted(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob")
 	c.lie = func(m *vaultpb.Ceremony) { m.Roster.Threshold = 1 }
-	if _, err := custody.StartGenesis(within(t), c.api, custody.Opening{Threshold: 2, Custodians: p.cards}); !errors.Is(err, custody.ErrShown) {
+	if _, err := custodian.StartGenesis(within(t), c.api, custodian.Opening{Threshold: 2, Custodians: p.cards}); !errors.Is(err,
+		custodian.ErrShown) {
 		t.Fatal(err)
 	}
 }
@@ -540,7 +546,7 @@ func TestTheQuestionHasWhatCounts(t *testing.T) {
 		for i := range p.cards {
 			p.cards[i].Declared = fsm.Declaration{Person: fmt.Sprint("Full Name ", i), Organisation: strings.Repeat("Example ", 7) + "Ltd"}
 		}
-		words := custody.Words(start(t, c, 2, p), "\n  ")
+		words := custodian.Words(start(t, c, 2, p), "\n  ")
 		var asked, said strings.Builder
 		o, last := quick(), ""
 		o.Confirm = func(_ context.Context, question string) error {
@@ -552,7 +558,7 @@ func TestTheQuestionHasWhatCounts(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := custody.Genesis(within(t), c.api, p.holders[:1], o, func(text string) { said.WriteString(text) }); err == nil {
+		if _, err := custodian.Genesis(within(t), c.api, p.holders[:1], o, func(text string) { said.WriteString(text) }); err == nil {
 			t.Fatal("it went on after a no")
 		}
 		for _, want := range append(names, "any 2 of them", "n1, n2, n3, n4") {
@@ -573,7 +579,8 @@ func TestACardThatWasChangedOnItsWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	start(t, c, 2, p)
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "card of alice") {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, custodian.ErrShown) ||
+		!strings.Contains(err.Error(), "card of alice") {
 		t.Error(err)
 	}
 }
@@ -584,7 +591,8 @@ func TestAllAreNeeded(t *testing.T) {
 	start(t, c, 2, p)
 	o, last := quick(), ""
 	o.Confirm = func(_ context.Context, question string) error { last = question; return nil }
-	if _, err := custody.Genesis(within(t), c.api, p.holders, o, nil); err != nil || !strings.Contains(last, "all 2 are needed") || !strings.Contains(last, "one lost identity file loses every key") {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, o, nil); err != nil || !strings.Contains(last, "all 2 are needed") ||
+		!strings.Contains(last, "one lost identity file loses every key") {
 		t.Errorf("%v, asked:\n%s", err, last)
 	}
 }
@@ -606,8 +614,8 @@ func TestTheCeremonyEndsDuringAQuestion(t *testing.T) {
 				start(t, c, 2, p)
 				return answer(ctx)
 			}
-			_, err := custody.Genesis(within(t), c.api, p.holders[2:], o, nil)
-			if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked about it: a slip") {
+			_, err := custodian.Genesis(within(t), c.api, p.holders[2:], o, nil)
+			if !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "ended while you were asked about it: a slip") {
 				t.Fatal(err)
 			}
 			if latest, _ := c.state().Ceremonies().Latest(fsm.PurposeGenesis); len(latest.Commitments) != 0 {
@@ -622,8 +630,8 @@ func TestTheRosterCeremonyEndsDuringAQuestion(t *testing.T) {
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol")
 	hold(t, c, 2, p)
 	c.Join("n2")
-	admit := func(who int, o custody.Options) error {
-		_, err := custody.Roster(within(t), c.api, p.holders[who:who+1], custody.RosterChange{Admit: []string{"n2"}}, o, nil)
+	admit := func(who int, o custodian.Options) error {
+		_, err := custodian.Roster(within(t), c.api, p.holders[who:who+1], custodian.RosterChange{Admit: []string{"n2"}}, o, nil)
 		return err
 	}
 	if err := admit(0, quick()); err != nil {
@@ -638,7 +646,7 @@ func TestTheRosterCeremonyEndsDuringAQuestion(t *testing.T) {
 		}
 		return c.end(t, p.holders[0], fsm.PurposeRoster, "n2 was stolen")
 	}
-	if err := admit(1, o); !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "n2 was stolen") {
+	if err := admit(1, o); !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "n2 was stolen") {
 		t.Error(err)
 	}
 	if _, open := c.state().Ceremonies().Open(fsm.PurposeRoster); open {
@@ -647,9 +655,9 @@ func TestTheRosterCeremonyEndsDuringAQuestion(t *testing.T) {
 }
 
 // spoilt begins a ceremony that stands still when alice, and nobody else, has stored and acknowledged her share. It returns a copy of her file from before, and one from now.
-func spoilt(t *testing.T, c *cluster, p *people) (id string, before, after *custody.Holder) {
+func spoilt(t *testing.T, c *cluster, p *people) (id string, before, after *custodian.Holder) {
 	t.Helper()
-	copyOf := func(name string) *custody.Holder {
+	copyOf := func(name string) *custodian.Holder {
 		text, err := os.ReadFile(p.paths["alice"])
 		if err != nil {
 			t.Fatal(err)
@@ -661,7 +669,7 @@ func spoilt(t *testing.T, c *cluster, p *people) (id string, before, after *cust
 	id = start(t, c, 2, p).GetId()
 	before = copyOf("alice.before")
 	c.lie = dealing(func(d *vaultpb.Deal) { d.Shares[1].Ciphertext = []byte("damaged") })
-	if _, err := custody.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, ceremony.ErrOpen) {
+	if _, err := custodian.Genesis(within(t), c.api, p.holders, quick(), nil); !errors.Is(err, ceremony.ErrOpen) {
 		t.Fatalf("a damaged share for bob: %v", err)
 	}
 	c.lie = nil
@@ -677,11 +685,12 @@ func TestTheShareIsInAnotherFile(t *testing.T) {
 		t.Errorf("asked for nothing: %s", question)
 		return nil
 	}
-	_, err := custody.Genesis(within(t), c.api, []*custody.Holder{before}, o, nil)
-	if !errors.Is(err, custody.ErrCeremony) || !strings.Contains(err.Error(), "in another copy of the identity file") || !strings.Contains(err.Error(), "now: conclave ceremony abort "+id) {
+	_, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{before}, o, nil)
+	if !errors.Is(err, custodian.ErrCeremony) || !strings.Contains(err.Error(), "in another copy of the identity file") ||
+		!strings.Contains(err.Error(), "now: conclave ceremony abort "+id) {
 		t.Errorf("a copy from before the ceremony: %v", err)
 	}
-	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{after, p.open(t, "bob")}, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{after, p.open(t, "bob")}, quick(), nil); err != nil {
 		t.Errorf("a copy that has the share: %v", err)
 	}
 }
@@ -692,14 +701,14 @@ func TestUnsealWithACopyFromAnAbortedCeremony(t *testing.T) {
 	id, _, old := spoilt(t, c, p)
 	c.Propose(fsm.AbortCeremony{Ceremony: fsm.CeremonyID(id), Reason: "damaged share"})
 	hold(t, c, 2, p)
-	_, err := custody.Unseal(within(t), c.api, []*custody.Holder{old}, quick(), nil)
-	if errors.Is(err, custody.ErrShown) || !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "use a later copy") {
+	_, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{old}, quick(), nil)
+	if errors.Is(err, custodian.ErrShown) || !errors.Is(err, ceremony.ErrNoShare) || !strings.Contains(err.Error(), "use a later copy") {
 		t.Errorf("%v", err)
 	}
 	if len(c.given) != 0 {
 		t.Error("the share was given")
 	}
-	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{old}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) ||
+	if _, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{old}, quick(), nil); !errors.Is(err, ceremony.ErrNoShare) ||
 		!strings.Contains(err.Error(), "the others can replace the share") {
 		t.Errorf("taking part with that copy when all is done: %v", err)
 	}
@@ -737,26 +746,27 @@ func TestAnIdentityThatCannotBeWritten(t *testing.T) {
 		t.Errorf("asked for nothing: %s", question)
 		return nil
 	}
-	_, err := custody.Genesis(within(t), c.api, p.holders, o, nil)
+	_, err := custodian.Genesis(within(t), c.api, p.holders, o, nil)
 	says("before the ceremony", err)
 	free()
-	_, err = custody.Genesis(within(t), c.api, p.holders, quick(), func(said string) {
+	_, err = custodian.Genesis(within(t), c.api, p.holders, quick(), func(said string) {
 		if strings.Contains(said, "sent the contribution") {
 			block()
 		}
 	})
 	says("after the deal", err, "run this command again")
 	free()
-	if _, err := custody.Genesis(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}, quick(), nil); err != nil {
+	if _, err := custodian.Genesis(within(t), c.api, []*custodian.Holder{p.open(t, "alice"), p.open(t, "bob")}, quick(), nil); err != nil {
 		t.Fatalf("once it can be written: %v", err)
 	}
 	old := p.open(t, "bob")
 	c.Join("n2")
-	if _, err := custody.Roster(within(t), c.api, []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}, custody.RosterChange{Admit: []string{"n2"}}, quick(), nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, []*custodian.Holder{p.open(t, "alice"), p.open(t, "bob")},
+		custodian.RosterChange{Admit: []string{"n2"}}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	block()
-	_, err = custody.Unseal(within(t), c.api, []*custody.Holder{old}, quick(), nil)
+	_, err = custodian.Unseal(within(t), c.api, []*custodian.Holder{old}, quick(), nil)
 	says("an unseal after a new roster", err)
 }
 
@@ -779,8 +789,8 @@ func TestTheDealingNodeRestarts(t *testing.T) {
 		}
 		return ctx.Err()
 	}
-	_, err := custody.Genesis(within(t), c.api, p.holders, o, nil)
-	if !errors.Is(err, custody.ErrCeremony) ||
+	_, err := custodian.Genesis(within(t), c.api, p.holders, o, nil)
+	if !errors.Is(err, custodian.ErrCeremony) ||
 		!strings.Contains(err.Error(), "the dealing node n1 lost its part (says ada); an administrator can open another one") {
 		t.Error(err)
 	}
@@ -795,8 +805,8 @@ func TestNobodyOpensAFormerCluster(t *testing.T) {
 	if err := alice.Agree(c.ID, genesis, [32]byte{1}, "n9"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := custody.Unseal(within(t), c.api, []*custody.Holder{alice}, quick(), nil)
-	if !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "continue on node n9") {
+	_, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{alice}, quick(), nil)
+	if !errors.Is(err, custodian.ErrShown) || !strings.Contains(err.Error(), "continue on node n9") {
 		t.Errorf("former nodes: %v", err)
 	}
 	if n, _ := c.state().Node("n1"); n.UnsealedAt != 0 {

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -45,7 +45,7 @@ func TestAStolenMachineGetsNoShare(t *testing.T) {
 	c.remove(t, "n3")
 	unseal := func() error {
 		c.given = nil
-		_, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil)
+		_, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
 		return err
 	}
 
@@ -80,7 +80,7 @@ func TestOldAnswersAreRefused(t *testing.T) {
 	hold(t, c, 2, p)
 	unseal := func() error {
 		c.given = nil
-		_, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil)
+		_, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
 		return err
 	}
 	var heard *vaultpb.GetViewsReply
@@ -97,7 +97,7 @@ func TestOldAnswersAreRefused(t *testing.T) {
 	former := c.Node("n3").Token.Identity()
 	c.remove(t, "n3")
 	now := c.Join("n3").Token.Identity()
-	if _, err := custody.Roster(within(t), c.api, p.holders, custody.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, p.holders, custodian.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[crypto.Signer]string{former: "Only 1 of the 3 nodes", now: ""} {
@@ -115,7 +115,7 @@ func TestAnOlderRosterIsRefused(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob", "carol")
 	hold(t, c, 2, p)
 	c.Join("n3")
-	if _, err := custody.Roster(within(t), c.api, p.holders[:2], custody.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, p.holders[:2], custodian.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	if pins := p.open(t, "bob").Pins(); len(pins) != 1 || pins[0].Version != 2 {
@@ -123,10 +123,10 @@ func TestAnOlderRosterIsRefused(t *testing.T) {
 	}
 	c.chain = func(r *vaultpb.GetRostersReply) { r.Rosters = r.Rosters[:1] }
 	unseal := func(who string) error {
-		_, err := custody.Unseal(within(t), c.api, []*custody.Holder{p.open(t, who)}, quick(), nil)
+		_, err := custodian.Unseal(within(t), c.api, []*custodian.Holder{p.open(t, who)}, quick(), nil)
 		return err
 	}
-	if err := unseal("carol"); !errors.Is(err, custody.ErrShown) || !strings.Contains(err.Error(), "is not the current one") {
+	if err := unseal("carol"); !errors.Is(err, custodian.ErrShown) || !strings.Contains(err.Error(), "is not the current one") {
 		t.Errorf("nodes that have a newer one: %v", err)
 	}
 	c.views = func(nonce []byte, r *vaultpb.GetViewsReply) { // every node of the first roster was stolen since
@@ -140,7 +140,8 @@ func TestAnOlderRosterIsRefused(t *testing.T) {
 	if err := unseal("bob"); !errors.Is(err, ceremony.ErrPin) || len(c.given) > 0 {
 		t.Errorf("one who has seen the newer: %v, shares for %q", err, c.given)
 	}
-	if _, err := custody.Roster(within(t), c.api, p.holders[:1], custody.RosterChange{LeaveOut: []string{"n2"}}, quick(), nil); !errors.Is(err, ceremony.ErrPin) {
+	if _, err := custodian.Roster(within(t), c.api, p.holders[:1], custodian.RosterChange{LeaveOut: []string{"n2"}}, quick(),
+		nil); !errors.Is(err, ceremony.ErrPin) {
 		t.Errorf("signing the next after an older one: %v", err)
 	}
 }
@@ -154,7 +155,7 @@ func TestGoingOnWithoutNodes(t *testing.T) {
 	o := quick()
 	for _, without := range [][]string{nil, {"n2"}, {"n3", "n2", "n1"}, {"n9"}} {
 		o.Without = without
-		_, err := custody.Unseal(within(t), c.api, p.holders, o, nil)
+		_, err := custodian.Unseal(within(t), c.api, p.holders, o, nil)
 		if err == nil || !strings.Contains(err.Error(), "n2 (") || !strings.Contains(err.Error(), "n3 (") || len(c.given) > 0 {
 			t.Errorf("without %q: %v, shares for %q", without, err, c.given)
 		}
@@ -163,9 +164,9 @@ func TestGoingOnWithoutNodes(t *testing.T) {
 	asked := quick()
 	asked.Confirm = func(_ context.Context, q string) error { question = q; return nil }
 	o.Without = []string{"n3", "n2"}
-	for _, o := range []custody.Options{o, asked} {
+	for _, o := range []custodian.Options{o, asked} {
 		c.given = nil
-		report, err := custody.Unseal(within(t), c.api, p.holders, o, nil)
+		report, err := custodian.Unseal(within(t), c.api, p.holders, o, nil)
 		if err != nil || !slices.Equal(c.given, []string{"n1", "n1"}) || len(report.Nodes) != 3 || !strings.Contains(report.Nodes[0].Reason, "gets no share") {
 			t.Errorf("%+v, %v, shares for %q", report, err, c.given)
 		}
@@ -180,14 +181,15 @@ func TestLeavingOutANode(t *testing.T) {
 	c, p := newCluster(t, "n1", "n2"), newPeople(t, "alice", "bob")
 	hold(t, c, 2, p)
 	c.Join("n3")
-	change := custody.RosterChange{Admit: []string{"n3"}, LeaveOut: []string{"n2"}}
-	if _, err := custody.Roster(within(t), c.api, p.holders, change, quick(), nil); err != nil {
+	change := custodian.RosterChange{Admit: []string{"n3"}, LeaveOut: []string{"n2"}}
+	if _, err := custodian.Roster(within(t), c.api, p.holders, change, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
 	if roster, _ := c.state().Roster(); len(roster.Nodes) != 2 || roster.Nodes[1].ID != "n3" {
 		t.Errorf("the roster has %+v", roster.Nodes)
 	}
-	if _, err := custody.Roster(within(t), c.api, p.holders, custody.RosterChange{LeaveOut: []string{"n2"}}, quick(), nil); !errors.Is(err, custody.ErrCeremony) {
+	if _, err := custodian.Roster(within(t), c.api, p.holders, custodian.RosterChange{LeaveOut: []string{"n2"}}, quick(),
+		nil); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("leaving out who is not in it: %v", err)
 	}
 	c.remove(t, "n2")
@@ -209,7 +211,7 @@ func TestCtrlCIsNotBlamedOnTheNodes(t *testing.T) {
 	hold(t, c, 2, p)
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
-	_, err := custody.Unseal(ctx, interrupted{c.api, cancel}, p.holders, quick(), nil)
+	_, err := custodian.Unseal(ctx, interrupted{c.api, cancel}, p.holders, quick(), nil)
 	if !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "time allowed") {
 		t.Errorf("%v", err)
 	}

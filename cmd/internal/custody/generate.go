@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -15,8 +17,8 @@ import (
 
 type genesisFlags struct {
 	identityFlags
-	Opening
-	o          Options
+	custodian.Opening
+	o          custodian.Options
 	custodians []string
 }
 
@@ -40,7 +42,7 @@ func genesisCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.PrintText(newCeremonyView(held), afterGenesis(ceremonyOf(held), f.files))
+			return env.PrintText(newCeremonyView(held), afterGenesis(custodian.CeremonyOf(held), f.files))
 		},
 	}
 	cmd.Flags().Uint32Var(&f.Threshold, "threshold", 0, "open the ceremony, with this number of custodians needed to unseal")
@@ -52,7 +54,7 @@ func genesisCommand(env Env) *cobra.Command {
 }
 
 // registerDealing adds the flags of every ceremony that deals shares.
-func registerDealing(cmd *cobra.Command, o *Options, exception *string) {
+func registerDealing(cmd *cobra.Command, o *custodian.Options, exception *string) {
 	registerException(cmd, exception)
 	registerWords(cmd, &o.Roster)
 	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false,
@@ -71,7 +73,7 @@ func registerWords(cmd *cobra.Command, words *string) {
 // confirmWords asks whether everybody sees the same verification words.
 func confirmWords(env Env) func(context.Context, string) error {
 	return func(ctx context.Context, question string) error {
-		return inScripts(confirm(env)(ctx, question), "--roster WORDS")
+		return custodian.InScripts(confirm(env)(ctx, question), "--roster WORDS")
 	}
 }
 
@@ -83,7 +85,7 @@ func warnIfAllAreNeeded(env Env, threshold uint32, custodians int) {
 }
 
 func masterMade(r fsm.Roster) string {
-	return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodianNames(r))
+	return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodian.CustodianNames(r))
 }
 
 func (f *genesisFlags) check() error {
@@ -117,10 +119,10 @@ func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (held *vaultpb.Ce
 		if err != nil {
 			return nil, err
 		}
-		if held, err = StartGenesis(ctx, api, f.Opening); err != nil {
+		if held, err = custodian.StartGenesis(ctx, api, f.Opening); err != nil {
 			return nil, err
 		}
-		progress(env).sayf("ceremony %s is open", held.GetId())
+		sayf(env, "ceremony %s is open", held.GetId())
 		warnIfAllAreNeeded(env, f.Threshold, len(f.Custodians))
 	}
 	if len(holders) == 0 {
@@ -131,9 +133,9 @@ func holdGenesis(cmd *cobra.Command, env Env, f *genesisFlags) (held *vaultpb.Ce
 		return nil, err
 	}
 	if interactive(cmd) || f.Threshold == 0 { // who opens it knows whom he chose
-		f.o.Confirm = confirmWords(env)
+		f.o.Confirm, f.o.Rows = confirmWords(env), cli.Rows
 	}
-	return Genesis(ctx, api, holders, f.o, progress(env))
+	return custodian.Genesis(ctx, api, holders, f.o, progress(env))
 }
 
 // afterGenesis is for who opened the ceremony (files is empty), or took part in it.
@@ -144,8 +146,17 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 		return masterMade(r) +
 			whatYouHold(files, fmt.Sprintf("%d custodians open the cluster. You do it with:\n\n  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
 	case len(files) > 0:
-		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n", timeLeft(c, time.Now()))
+		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n",
+			custodian.TimeLeft(c, time.Now()))
 	}
 	return fmt.Sprintf("The ceremony is open %s. Now tell %s to run:\n\n  conclave ceremony generate --identity FILE\n\n"+
-		"They read these words to each other. On each node's machine, \"conclave health --config FILE\" shows them, too:%s\n", timeLeft(c, time.Now()), custodianNames(r), wordsOf(r))
+		"They read these words to each other. On each node's machine, \"conclave health --config FILE\" shows them, too:%s\n",
+		custodian.TimeLeft(c, time.Now()), custodian.CustodianNames(r), custodian.WordsOf(r))
+}
+
+// whatYouHold is the three things that a custodian must know when he has got a share.
+func whatYouHold(files []string, next string) string {
+	return fmt.Sprintf("1. Your share is now in %s. Copies of that file made before now are worthless to you: destroy them once you "+
+		"have new ones.\n\n2. Copy it to two places that only you can access. Keep its passphrase somewhere else.\n\n"+
+		"3. Next, %s\n", strings.Join(files, " and "), next)
 }

@@ -5,24 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
-
-// A custodian's three files have three endings, so that nobody sends the wrong one.
-const inviteEnding, identityEnding, cardEnding = ".invite", ".identity", ".card"
 
 // inviteFlags say where invitations go, and what they say.
 type inviteFlags struct {
@@ -50,7 +45,7 @@ func inviteCommand(env Env) *cobra.Command {
 		Example: `  conclave ceremony invite alice bob carol --note "Tuesday at 10, by telephone: 555 0100"`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			files := each(names, func(name string) string { return filepath.Join(letters.dir, name+inviteEnding) })
+			files := each(names, func(name string) string { return filepath.Join(letters.dir, name+custodian.InviteEnding) })
 			for _, name := range names {
 				if err := ceremony.CheckName(fsm.CustodianName(name)); err != nil {
 					return badUsage("%v", err)
@@ -76,14 +71,15 @@ func inviteCommand(env Env) *cobra.Command {
 					return err
 				}
 			}
-			next := "conclave ceremony generate --threshold K --custodian " + strings.Join(names, cardEnding+" --custodian ")
+			next := "conclave ceremony generate --threshold K --custodian " + strings.Join(names, custodian.CardEnding+" --custodian ")
 			also := ""
 			if v.Purpose != fsm.PurposeGenesis {
 				also = "\nIf somebody leaves, add: --remove NAME\n"
-				next = "conclave ceremony change-custodians --identity FILE --reason TEXT --add " + strings.Join(names, cardEnding+" --add ")
+				next = "conclave ceremony change-custodians --identity FILE --reason TEXT --add " + strings.Join(names, custodian.CardEnding+" --add ")
 			}
 			return env.PrintText(map[string]any{"invitations": files, "addresses": v.Addresses},
-				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n", strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, cardEnding)+also)
+				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n",
+					strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, custodian.CardEnding)+also)
 		},
 	}
 	letters.register(cmd)
@@ -102,24 +98,7 @@ func (f *identityFlags) invitation(ctx context.Context, env Env) (v ceremony.Inv
 	if err != nil {
 		return v, err
 	}
-	return invitationOf(ctx, conn)
-}
-
-func invitationOf(ctx context.Context, conn grpc.ClientConnInterface) (v ceremony.Invitation, _ error) {
-	api := vaultpb.NewClusterClient(conn)
-	s, err := api.Status(ctx, &vaultpb.StatusRequest{})
-	if err != nil {
-		return v, fmt.Errorf("asking for the nodes: %w", err)
-	}
-	authority, err := api.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
-	if err != nil {
-		return v, fmt.Errorf("fetching the cluster's CA: %w", err)
-	}
-	v.Contact = ceremony.Contact{ClusterID: s.GetCluster(), Addresses: each(s.GetNodes(), (*vaultpb.NodeStatus).GetAddr), Authority: authority.GetCertificate()}
-	if v.Purpose = fsm.PurposeCustodians; s.GetMasterGeneration() == 0 {
-		v.Purpose = fsm.PurposeGenesis
-	}
-	return v, nil
+	return custodian.InvitationOf(ctx, conn)
 }
 
 // joinCommand is what an invited custodian runs on the day.
@@ -157,7 +136,7 @@ func letterSteps(v ceremony.Invitation) string {
 2. At the agreed time, call the other custodians. Then run this on your own
    computer. It asks who you are, and for a passphrase:
 
-     conclave custodian join %s%s`, v.Name, inviteEnding)
+     conclave custodian join %s%s`, v.Name, custodian.InviteEnding)
 	}
 	return fmt.Sprintf(`1. Now, on your own computer. It asks who you are, and for a passphrase:
 
@@ -167,22 +146,8 @@ func letterSteps(v ceremony.Invitation) string {
 
 3. When you are told that the ceremony is open, call the other custodians, and:
 
-     %[5]s`, v.Name, inviteEnding, cardEnding, identityEnding, joinCommand(v.Purpose, string(v.Name)+identityEnding))
-}
-
-func readInvitation(path string) (ceremony.Invitation, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return ceremony.Invitation{}, badUsage("reading the invitation: %v", err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, ceremony.MaxInvitation))
-	defer clear(text) // it may be an identity, given by mistake
-	v, bad := ceremony.ParseInvitation(text)
-	if err = cmp.Or(err, bad); err != nil {
-		return v, badUsage("%s: %v", path, err)
-	}
-	return v, nil
+     %[5]s`, v.Name, custodian.InviteEnding, custodian.CardEnding, custodian.IdentityEnding, joinCommand(v.Purpose,
+		string(v.Name)+custodian.IdentityEnding))
 }
 
 // declarationFlags are what a custodian says of himself.
@@ -198,7 +163,7 @@ func (f *declarationFlags) register(cmd *cobra.Command) {
 }
 
 // declare asks for what the flags have not said, and puts it on the identity's card.
-func (f *declarationFlags) declare(cmd *cobra.Command, env Env, id *ceremony.Identity) error {
+func (f *declarationFlags) declare(cmd *cobra.Command, env Env, id *custodian.Holder) error {
 	if err := f.settle(cmd, env); err != nil {
 		return err
 	}
@@ -212,7 +177,7 @@ func (f *declarationFlags) settle(cmd *cobra.Command, env Env) error {
 			return err
 		}
 		err := confirm(env)(cmd.Context(), fmt.Sprintf("The other custodians will read this of you:\n\n  %s, of %s, reports to %s\n\nIs that right?", f.Person, f.Organisation, f.Superior))
-		if !errors.Is(err, saidNo{}) {
+		if !errors.Is(err, custodian.SaidNo{}) {
 			return err
 		}
 	}
@@ -244,7 +209,7 @@ func (f *declarationFlags) ask(cmd *cobra.Command, env Env) (err error) {
 	return nil
 }
 
-func (f *declarationFlags) set(id *ceremony.Identity) error {
+func (f *declarationFlags) set(id *custodian.Holder) error {
 	if strings.EqualFold(f.Superior, nobody) {
 		f.Superior = ""
 	}
@@ -268,7 +233,7 @@ func acceptCommand(env Env) *cobra.Command {
 			"If the nodes have moved, get a new invitation, and give your identity with --identity. This updates only the addresses.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := readInvitation(args[0])
+			v, err := custodian.ReadInvitation(args[0])
 			if err != nil {
 				return err
 			}
@@ -276,22 +241,23 @@ func acceptCommand(env Env) *cobra.Command {
 				return meet(env, existing, &phrase, v)
 			}
 			base := filepath.Join(dir, string(v.Name))
-			if _, err := os.Stat(base + identityEnding); err == nil {
+			if _, err := os.Stat(base + custodian.IdentityEnding); err == nil {
 				return badUsage("you have %s already, and it may hold a share. To replace it, create the new one in another folder: --out FOLDER",
-					base+identityEnding)
+					base+custodian.IdentityEnding)
 			}
-			id, err := ceremony.NewIdentity(string(v.Name))
+			id, err := custodian.NewHolder(string(v.Name))
 			if err != nil {
 				return err
 			}
 			defer id.Wipe()
-			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(base+identityEnding, base+cardEnding), id.Meet(v.Contact)); err != nil {
+			if err := cmp.Or(os.MkdirAll(dir, 0o700), vacant(base+custodian.IdentityEnding, base+custodian.CardEnding),
+				id.Meet(v.Contact)); err != nil {
 				return err
 			}
 			if err := declared.declare(cmd, env, id); err != nil {
 				return err
 			}
-			view, err := writeIdentity(cmd, env, id, base+identityEnding, base+cardEnding, &phrase)
+			view, err := writeIdentity(cmd, env, id, base+custodian.IdentityEnding, base+custodian.CardEnding, &phrase)
 			if err != nil {
 				return err
 			}
@@ -314,12 +280,8 @@ func meet(env Env, path string, phrase *passphraseFlags, v ceremony.Invitation) 
 		return err
 	}
 	defer h.Wipe()
-	if _, member := h.Pinned(v.ClusterID); h.Name() != v.Name || !member && len(h.Pins()) > 0 {
-		return badUsage("the invitation is for %s and cluster %s, which %s does not match: omit --identity to create a new identity",
-			v.Name, v.ClusterID, path)
-	}
-	if err := h.change(func(id *ceremony.Identity) error { return id.Meet(v.Contact) }); err != nil {
+	if err := h.Accept(v); err != nil {
 		return err
 	}
-	return env.PrintText(identityView(h.Identity), fmt.Sprintf("%s now finds the cluster at %s.\n", path, strings.Join(v.Addresses, ", ")))
+	return env.PrintText(identityView(h), fmt.Sprintf("%s now finds the cluster at %s.\n", path, strings.Join(v.Addresses, ", ")))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -57,7 +58,7 @@ func minutesCommand(env Env) *cobra.Command {
 			"help minutes",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*Holder) error {
+			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*custodian.Holder) error {
 				id, err := wholeID(cmd.Context(), api, append(args, "")[0])
 				if err != nil {
 					return f.orAsCustodian(err, "conclave ceremony minutes")
@@ -139,10 +140,11 @@ func verifyMinutesCommand(env Env) *cobra.Command {
 						v.Node)
 				}
 			case words == "":
-				err = confirm(env)(cmd.Context(), "The signatures are good. They are of the cluster whose roster has these words:"+wordsOf(v.Chain[len(v.Chain)-1])+
+				err = confirm(env)(cmd.Context(), "The signatures are good. They are of the cluster whose roster has these words:"+
+					custodian.WordsOf(v.Chain[len(v.Chain)-1])+
 					"\n\nDo a custodian's notes, or \"conclave health\" on one of your nodes, show the same?")
 				if err != nil {
-					return inScripts(err, "--roster WORDS")
+					return custodian.InScripts(err, "--roster WORDS")
 				}
 			}
 			if words != "" && !slices.ContainsFunc(v.Chain, func(r fsm.Roster) bool { return ceremony.IsFingerprint(words, fsm.RosterHash(r)) }) {

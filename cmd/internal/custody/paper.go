@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
@@ -139,7 +140,7 @@ func fromPaperCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			id, err := paper.Identity()
+			id, err := custodian.FromPaper(paper)
 			if err != nil {
 				return badUsage("%v", err)
 			}
@@ -149,7 +150,7 @@ func fromPaperCommand(env Env) *cobra.Command {
 				return err
 			}
 			return env.PrintText(view, fmt.Sprintf("%s has your share. A paper does not say where the cluster is; your invitation, or a new one, does. Then prove that it works:\n\n"+
-				"  conclave custodian accept %s%s --identity %[1]s\n  conclave ceremony drill --identity %[1]s\n", out, name, inviteEnding))
+				"  conclave custodian accept %s%s --identity %[1]s\n  conclave ceremony drill --identity %[1]s\n", out, name, custodian.InviteEnding))
 		},
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the custodian's name, as written on the paper")

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -18,16 +18,16 @@ import (
 )
 
 // alone returns a sealed cluster of one node, as a recovery leaves it, and a plan to which custodians say yes.
-func alone(t *testing.T) (*cluster, *people, custody.Recovery) {
+func alone(t *testing.T) (*cluster, *people, custodian.Recovery) {
 	t.Helper()
 	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol")
 	hold(t, c, 2, p)
 	roster, _ := c.state().Roster()
 	plan := epoch.Plan{Contact: ceremony.Contact{ClusterID: c.ID}, Roster: fsm.RosterHash(roster)}
-	return c, p, custody.Recovery{Plan: plan, Appointing: agreeing(), Options: agreeing()}
+	return c, p, custodian.Recovery{Plan: plan, Appointing: agreeing(), Options: agreeing()}
 }
 
-func (c *cluster) connectionOf(t *testing.T, h *custody.Holder) grpc.ClientConnInterface {
+func (c *cluster) connectionOf(t *testing.T, h *custodian.Holder) grpc.ClientConnInterface {
 	t.Helper()
 	certificate, err := h.Certificate(c.ID)
 	if err != nil {
@@ -36,7 +36,7 @@ func (c *cluster) connectionOf(t *testing.T, h *custody.Holder) grpc.ClientConnI
 	return c.dial(func(cfg *client.Config) { cfg.Certificate = certificate })
 }
 
-func (c *cluster) completes(t *testing.T, r custody.Recovery, h *custody.Holder) error {
+func (c *cluster) completes(t *testing.T, r custodian.Recovery, h *custodian.Holder) error {
 	t.Helper()
 	_, err := r.Complete(within(t), c.connectionOf(t, h), h, nil)
 	return err
@@ -45,7 +45,7 @@ func (c *cluster) completes(t *testing.T, r custody.Recovery, h *custody.Holder)
 func TestRecoveryGivesNoShareForAnotherPlan(t *testing.T) {
 	c, p, r := alone(t)
 	r.Plan.Roster[0]++
-	if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, custody.ErrShown) {
+	if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, custodian.ErrShown) {
 		t.Errorf("another epoch: %v", err)
 	}
 	r.Plan.Roster[0]--
@@ -63,7 +63,7 @@ func TestRecoverySignsNothingAfterANo(t *testing.T) {
 	c.Join("n2")
 	dora, no := requested(t, "dora"), errors.New("no")
 	r.Plan.Nodes = []fsm.NodeID{"n2"}
-	for about, who := range map[string]*custody.Candidate{"the key of dora": &dora, "the keys of node n2": nil} {
+	for about, who := range map[string]*custodian.Candidate{"the key of dora": &dora, "the keys of node n2": nil} {
 		asked := ""
 		r.Options.Confirm = func(_ context.Context, question string) error { asked = question; return no }
 		r.Administrator, r.Appointing = who, r.Options
@@ -81,10 +81,10 @@ func TestRecoverySignsNothingAfterANo(t *testing.T) {
 func TestRecoverySettlesOnOneCeremony(t *testing.T) {
 	c, p, r := alone(t)
 	dora, own := requested(t, "dora"), agreeing()
-	r.Administrator, own.Ceremony = &dora, custody.Another
-	holders := []*custody.Holder{p.open(t, "alice"), p.open(t, "bob")}
+	r.Administrator, own.Ceremony = &dora, custodian.Another
+	holders := []*custodian.Holder{p.open(t, "alice"), p.open(t, "bob")}
 	for _, h := range holders {
-		if _, err := custody.Appoint(within(t), c.as(t, h), []*custody.Holder{h}, dora, own, nil); err != nil {
+		if _, err := custodian.Appoint(within(t), c.as(t, h), []*custodian.Holder{h}, dora, own, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -105,12 +105,12 @@ func TestRecoverySettlesOnOneCeremony(t *testing.T) {
 func TestRecoveryContinuesWhenOthersSignFirst(t *testing.T) {
 	c, p, r := alone(t)
 	c.Join("n2")
-	others := []*custody.Holder{p.open(t, "bob"), p.open(t, "carol")}
+	others := []*custodian.Holder{p.open(t, "bob"), p.open(t, "carol")}
 	r.Plan.Nodes = []fsm.NodeID{"n2"}
 	r.Options.Confirm = func(context.Context, string) error {
-		_, err := custody.Roster(within(t), c.as(t, others[0]), others, custody.RosterChange{Admit: []string{"n2"}}, agreeing(), nil)
+		_, err := custodian.Roster(within(t), c.as(t, others[0]), others, custodian.RosterChange{Admit: []string{"n2"}}, agreeing(), nil)
 		if err == nil {
-			_, err = custody.Unseal(within(t), c.as(t, others[0]), others[:1], agreeing(), nil)
+			_, err = custodian.Unseal(within(t), c.as(t, others[0]), others[:1], agreeing(), nil)
 		}
 		return err
 	}
@@ -125,10 +125,10 @@ func TestRecoveryContinuesWhenOthersSignFirst(t *testing.T) {
 // All custodians' programs give their shares at the same moment, so the ceremony can end under one that is not needed.
 func TestRecoveryContinuesWhenOthersUnsealFirst(t *testing.T) {
 	c, p, r := alone(t)
-	others := []*custody.Holder{p.open(t, "bob"), p.open(t, "carol")}
+	others := []*custodian.Holder{p.open(t, "bob"), p.open(t, "carol")}
 	c.give = func(*vaultpb.SubmitShareRequest) {
 		c.give = nil
-		if _, err := custody.Unseal(within(t), c.as(t, others[0]), others, agreeing(), nil); err != nil {
+		if _, err := custodian.Unseal(within(t), c.as(t, others[0]), others, agreeing(), nil); err != nil {
 			t.Error(err)
 		}
 	}

@@ -2,15 +2,15 @@ package custody
 
 import (
 	"context"
-	"encoding/pem"
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
 )
 
@@ -38,7 +38,8 @@ func recoverCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Options = Options{Confirm: confirm(env), Keys: keys, Script: !interactive(cmd)}
+			r.Options = custodian.Options{Confirm: confirm(env), Keys: keys, Script: !interactive(cmd)}
+			r.Interrupted = terminal.ErrInterrupted
 			h, err := identity.Open(env)
 			if err != nil {
 				return err
@@ -56,7 +57,7 @@ func recoverCommand(env Env) *cobra.Command {
 	return cmd
 }
 
-func readRecovery(env Env, path, fingerprint string) (r Recovery, err error) {
+func readRecovery(env Env, path, fingerprint string) (r custodian.Recovery, err error) {
 	text, err := readRequest(path)
 	if err != nil {
 		return r, err
@@ -70,7 +71,7 @@ func readRecovery(env Env, path, fingerprint string) (r Recovery, err error) {
 	if len(r.Plan.Administrator) == 0 {
 		return r, nil
 	}
-	who, err := ReadCandidate(r.Plan.Administrator)
+	who, err := custodian.ReadCandidate(r.Plan.Administrator)
 	if err != nil {
 		return r, badUsage("%s: %v", path, err)
 	}
@@ -79,49 +80,20 @@ func readRecovery(env Env, path, fingerprint string) (r Recovery, err error) {
 	return r, err
 }
 
-func holdRecovery(ctx context.Context, env Env, r Recovery, h *Holder) error {
+func holdRecovery(ctx context.Context, env Env, r custodian.Recovery, h *custodian.Holder) error {
 	contact := r.Plan.Contact
-	conn, err := env.DialAs(ctx, string(h.Name()), directed{signer{h}, contact}, func(clusterID string) bool {
-		_, pinned := h.Pinned(clusterID)
-		return pinned
-	})
+	conn, err := env.DialAs(ctx, string(h.Name()), h.SignerFor(contact), custodian.Follow(h))
 	if err != nil {
 		return err
 	}
-	progress(env).sayf("Leave this command running until it says that your part is done.")
+	sayf(env, "Leave this command running until it says that your part is done.")
 	roster, err := r.Complete(ctx, custodianConn{conn, h}, h, progress(env))
 	if err != nil {
 		return err
 	}
-	if err := h.learnAddresses(ctx, vaultpb.NewClusterClient(conn), contact.ClusterID); err != nil {
-		progress(env).sayf("Warning: your identity file keeps the former nodes' addresses, so you may need --addr next time: %v", err)
+	if err := h.LearnAddresses(ctx, vaultpb.NewClusterClient(conn), contact.ClusterID); err != nil {
+		sayf(env, "Warning: your identity file keeps the former nodes' addresses, so you may need --addr next time: %v", err)
 	}
 	view := recoveredView{roster.Version, each(roster.Nodes, func(n fsm.RosterNode) string { return string(n.ID) })}
-	return env.PrintText(view, fmt.Sprintf("Unsealed: %s. Your part is done.\n", list(view.Nodes)))
-}
-
-// directed is a custodian's key that connects to the node of a plan, because the identity file knows only the lost ones.
-type directed struct {
-	signer
-	to ceremony.Contact
-}
-
-// Cluster implements cli.Invited.
-func (d directed) Cluster() (addresses []string, authority []byte) {
-	return d.to.Addresses, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: d.to.Authority})
-}
-
-// learnAddresses replaces the addresses that the identity file has for a cluster, if it has any.
-func (h *Holder) learnAddresses(ctx context.Context, api vaultpb.ClusterClient, clusterID string) error {
-	known := h.Contacts()
-	at := slices.IndexFunc(known, func(c ceremony.Contact) bool { return c.ClusterID == clusterID })
-	if at < 0 {
-		return nil
-	}
-	status, err := api.Status(ctx, &vaultpb.StatusRequest{})
-	if err != nil {
-		return err
-	}
-	known[at].Addresses = each(status.GetNodes(), (*vaultpb.NodeStatus).GetAddr)
-	return h.change(func(id *ceremony.Identity) error { return id.Meet(known[at]) })
+	return env.PrintText(view, fmt.Sprintf("Unsealed: %s. Your part is done.\n", strings.Join(view.Nodes, ", ")))
 }

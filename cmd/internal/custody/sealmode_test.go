@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/ceremony"
@@ -41,7 +41,7 @@ type screen struct {
 
 func (s *screen) say(text string) { s.WriteString(text + "\n") }
 
-func (s *screen) options() custody.Options {
+func (s *screen) options() custodian.Options {
 	o := quick()
 	o.Confirm = func(_ context.Context, question string) error {
 		s.say(question)
@@ -62,7 +62,7 @@ func (s *screen) shows(t *testing.T, texts ...string) {
 func TestACustodianIsAskedBeforeANodeStoresTheMaster(t *testing.T) {
 	c, p := withPersistent(t, true)
 	s := &screen{answer: errors.New("no")}
-	if _, err := custody.Unseal(within(t), c.api, p.holders, s.options(), s.say); !errors.Is(err, s.answer) || len(c.given) > 0 {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders, s.options(), s.say); !errors.Is(err, s.answer) || len(c.given) > 0 {
 		t.Errorf("after a no: %v, shares for %q", err, c.given)
 	}
 	s.shows(t, "seal mode: ceremony (n1, n2), persistent (n3)", storesOnN3, "agreed to store the master key on n3?")
@@ -70,13 +70,13 @@ func TestACustodianIsAskedBeforeANodeStoresTheMaster(t *testing.T) {
 	s.Reset()
 	script := s.options()
 	script.Script = true
-	if _, err := custody.Unseal(within(t), c.api, p.holders[:1], script, s.say); err != nil {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders[:1], script, s.say); err != nil {
 		t.Errorf("a script: %v", err)
 	}
 	s.shows(t, storesOnN3)
 
 	s.answer = nil
-	if _, err := custody.Unseal(within(t), c.api, p.holders[1:], s.options(), nil); err != nil || !c.Node("n3").Seal.Holds() {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders[1:], s.options(), nil); err != nil || !c.Node("n3").Seal.Holds() {
 		t.Errorf("after a yes, n3 is sealed: %v", err)
 	}
 }
@@ -84,15 +84,15 @@ func TestACustodianIsAskedBeforeANodeStoresTheMaster(t *testing.T) {
 func TestAdmissionAndRotationShowThatANodeStoresTheMaster(t *testing.T) {
 	c, p := withPersistent(t, false)
 	s := &screen{}
-	if _, err := custody.Roster(within(t), c.api, p.holders, custody.RosterChange{Admit: []string{"n3"}}, s.options(), nil); err != nil {
+	if _, err := custodian.Roster(within(t), c.api, p.holders, custodian.RosterChange{Admit: []string{"n3"}}, s.options(), nil); err != nil {
 		t.Fatal(err)
 	}
 	s.shows(t, storesOnN3)
 
 	s = &screen{answer: errors.New("no")}
-	dial := func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
-	rotation := custody.Change{NewMaster: true, Reason: "routine"}
-	if _, err := custody.ChangeShares(within(t), dial, p.holders, rotation, s.options(), nil); !errors.Is(err, s.answer) {
+	dial := func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
+	rotation := custodian.Change{NewMaster: true, Reason: "routine"}
+	if _, err := custodian.ChangeShares(within(t), dial, p.holders, rotation, s.options(), nil); !errors.Is(err, s.answer) {
 		t.Fatal(err)
 	}
 	s.shows(t, storesOnN3)
@@ -109,8 +109,9 @@ func TestAShareOpensOnlyUnderTheModeThatWasShown(t *testing.T) {
 		}
 		r.SealModes[2] = &vaultpb.SealMode{Node: "n3", Mode: "peers", Signature: signature}
 	}
-	_, err := custody.Unseal(within(t), c.api, p.holders, quick(), nil)
-	if !errors.Is(err, custody.ErrRefused) || !strings.Contains(err.Error(), "given for seal: peers, but the node now has seal: persistent") {
+	_, err := custodian.Unseal(within(t), c.api, p.holders, quick(), nil)
+	if !errors.Is(err, custodian.ErrRefused) ||
+		!strings.Contains(err.Error(), "given for seal: peers, but the node now has seal: persistent") {
 		t.Errorf("the error is %v", err)
 	}
 	if c.Node("n3").Seal.Holds() || !c.Node("n2").Seal.Holds() {
@@ -126,7 +127,7 @@ func TestAModeWithoutItsSignatureIsNotBelieved(t *testing.T) {
 		r.SealModes = r.SealModes[1:]
 	}
 	s := &screen{}
-	if _, err := custody.Unseal(within(t), c.api, p.holders, s.options(), s.say); err != nil || !c.Node("n1").Seal.Holds() {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders, s.options(), s.say); err != nil || !c.Node("n1").Seal.Holds() {
 		t.Errorf("n1 is sealed: %v", err)
 	}
 	s.shows(t, "seal mode: not reported, so possibly persistent (n1, n3), ceremony (n2)")

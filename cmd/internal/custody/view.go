@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -94,21 +93,14 @@ func (ceremonyView) Columns() map[string][]string {
 	}
 }
 
-func stamp(t *timestamppb.Timestamp) string {
-	if t == nil {
-		return ""
-	}
-	return t.AsTime().Format(time.RFC3339Nano)
-}
-
 func newCeremonyView(c *vaultpb.Ceremony) ceremonyView {
 	v := ceremonyView{
 		ID: c.GetId(), Purpose: c.GetPurpose(), Phase: c.GetPhase(), Reason: c.GetReason(), Motive: c.GetMotive(), StartedBy: c.GetStartedBy(),
-		StartedAt: stamp(c.GetStartedAt()), ExpiresAt: stamp(c.GetExpiresAt()), Dealer: c.GetDealer(),
+		StartedAt: custodian.Stamp(c.GetStartedAt()), ExpiresAt: custodian.Stamp(c.GetExpiresAt()), Dealer: c.GetDealer(),
 		Nodes: []string{}, Custodians: []memberView{}, Check: []string{}, Verdicts: []verdictView{}, Unsealed: []string{}, Steps: []map[string]any{},
 	}
 	if c.GetEndedAt() != nil {
-		ended := stamp(c.GetEndedAt())
+		ended := custodian.Stamp(c.GetEndedAt())
 		v.EndedAt = &ended
 	}
 	v.Unsealed = append(v.Unsealed, c.GetUnsealed()...)
@@ -116,13 +108,13 @@ func newCeremonyView(c *vaultpb.Ceremony) ceremonyView {
 	for _, check := range c.GetDeal().GetCheck() {
 		v.Check = append(v.Check, hex.EncodeToString(check))
 	}
-	v.addRoster(ceremonyOf(c))
+	v.addRoster(custodian.CeremonyOf(c))
 	for _, s := range c.GetVerdicts() {
-		v.Verdicts = append(v.Verdicts, verdictView{s.GetCustodian(), s.GetNode(), s.GetAccepted(), s.GetReason(), stamp(s.GetAt())})
+		v.Verdicts = append(v.Verdicts, verdictView{s.GetCustodian(), s.GetNode(), s.GetAccepted(), s.GetReason(), custodian.Stamp(s.GetAt())})
 	}
 	for _, s := range c.GetSteps() {
 		v.Steps = append(v.Steps, map[string]any{
-			"at": stamp(s.GetAt()), "index": s.GetIndex(), "who": s.GetWho(), "action": s.GetAction(), "detail": s.GetDetail(),
+			"at": custodian.Stamp(s.GetAt()), "index": s.GetIndex(), "who": s.GetWho(), "action": s.GetAction(), "detail": s.GetDetail(),
 		})
 	}
 	return v
@@ -149,7 +141,7 @@ func (v *ceremonyView) addRoster(c fsm.Ceremony) {
 		}
 	}
 	for _, m := range c.Roster.Custodians {
-		e, committed := entryOf(c, m.Name)
+		e, committed := custodian.EntryOf(c, m.Name)
 		v.Custodians = append(v.Custodians, memberView{string(m.Name), committed, e.Revealed, e.Acknowledged, signed[m.Name]})
 	}
 }

@@ -14,13 +14,12 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -182,20 +181,20 @@ func (f *forming) joinAll(ctx context.Context) error {
 }
 
 // holders opens the demo custodians' identities, making those that are missing.
-func (d *dev) holders() ([]*custody.Holder, error) {
-	var all []*custody.Holder
+func (d *dev) holders() ([]*custodian.Holder, error) {
+	var all []*custodian.Holder
 	for _, name := range custodianNames {
 		path := d.custodian(name)
 		if !exists(path) {
-			id, err := ceremony.NewIdentity(name)
+			id, err := custodian.NewHolder(name)
 			if err != nil {
 				return nil, err
 			}
-			if err := id.Create(path, nil); err != nil {
+			if err := id.Save(path, nil); err != nil {
 				return nil, err
 			}
 		}
-		h, err := custody.OpenHolder(path, func() ([]byte, error) { return nil, errors.New("a demo custodian has no passphrase") })
+		h, err := custodian.OpenHolder(path, func() ([]byte, error) { return nil, errors.New("a demo custodian has no passphrase") })
 		if err != nil {
 			return nil, err
 		}
@@ -204,7 +203,7 @@ func (d *dev) holders() ([]*custody.Holder, error) {
 	return all, nil
 }
 
-func wipe(holders []*custody.Holder) {
+func wipe(holders []*custodian.Holder) {
 	for _, h := range holders {
 		h.Wipe()
 	}
@@ -228,10 +227,10 @@ func (f *forming) genesis(ctx context.Context) error {
 	for _, h := range holders {
 		custodians = append(custodians, h.Public())
 	}
-	if _, err := custody.StartGenesis(ctx, api, custody.Opening{Threshold: threshold, Custodians: custodians}); err != nil {
+	if _, err := custodian.StartGenesis(ctx, api, custodian.Opening{Threshold: threshold, Custodians: custodians}); err != nil {
 		return err
 	}
-	_, err = custody.Genesis(ctx, api, holders, custody.Options{Pause: custody.Every(pollEvery)}, f.tell)
+	_, err = custodian.Genesis(ctx, api, holders, custodian.Options{Pause: custodian.Every(pollEvery)}, f.tell)
 	return err
 }
 
@@ -304,7 +303,8 @@ func (d *dev) giveShares(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	defer wipe(holders)
-	_, err = custody.Unseal(ctx, vaultpb.NewCeremoniesClient(c), holders[:threshold], custody.Options{Pause: custody.Every(pollEvery)}, d.tell)
+	_, err = custodian.Unseal(ctx, vaultpb.NewCeremoniesClient(c), holders[:threshold], custodian.Options{Pause: custodian.Every(pollEvery)},
+		d.tell)
 	return err
 }
 

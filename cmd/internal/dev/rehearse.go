@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -72,7 +72,7 @@ type rehearsal struct {
 
 	admin  *client.Client
 	api    vaultpb.CeremoniesClient // the played custodians' way in
-	played map[string]*custody.Holder
+	played map[string]*custodian.Holder
 	card   fsm.Custodian
 
 	well, better []string
@@ -83,7 +83,7 @@ func (r *rehearsal) say(format string, args ...any) {
 }
 
 func (r *rehearsal) play(ctx context.Context, c *Cluster) (err error) {
-	r.dev, r.played = c.dev, map[string]*custody.Holder{}
+	r.dev, r.played = c.dev, map[string]*custodian.Holder{}
 	if r.admin, err = r.client(adminName, r.addresses()...); err != nil {
 		return err
 	}
@@ -111,16 +111,16 @@ func (r *rehearsal) play(ctx context.Context, c *Cluster) (err error) {
 }
 
 // actor makes a custodian whom this program plays.
-func (r *rehearsal) actor(name, file string) (*custody.Holder, error) {
-	id, err := ceremony.NewIdentity(name)
+func (r *rehearsal) actor(name, file string) (*custodian.Holder, error) {
+	id, err := custodian.NewHolder(name)
 	if err != nil {
 		return nil, err
 	}
 	person := strings.ToUpper(name[:1]) + name[1:] + " Example"
-	if err := cmp.Or(id.Declare(fsm.Declaration{Person: person, Organisation: "Rehearsal Ltd"}), id.Create(r.custodian(file), nil)); err != nil {
+	if err := cmp.Or(id.Declare(fsm.Declaration{Person: person, Organisation: "Rehearsal Ltd"}), id.Save(r.custodian(file), nil)); err != nil {
 		return nil, err
 	}
-	return custody.OpenHolder(r.custodian(file), nil)
+	return custodian.OpenHolder(r.custodian(file), nil)
 }
 
 // command is this program at the person's desk. Nothing of the environment leads it to a real cluster.
@@ -190,8 +190,8 @@ func (r *rehearsal) accept(ctx context.Context) error {
 }
 
 // open begins the genesis with a card for carol.
-func (r *rehearsal) open(ctx context.Context, carol *custody.Holder) (*vaultpb.Ceremony, error) {
-	return custody.StartGenesis(ctx, r.api, custody.Opening{
+func (r *rehearsal) open(ctx context.Context, carol *custodian.Holder) (*vaultpb.Ceremony, error) {
+	return custodian.StartGenesis(ctx, r.api, custodian.Opening{
 		Threshold: threshold, Custodians: []fsm.Custodian{r.played["bob"].Public(), carol.Public(), r.card}, Exception: r.exception(carol.Public(), r.played["bob"].Public()),
 	})
 }
@@ -217,7 +217,7 @@ func (r *rehearsal) swappedCard(ctx context.Context) error {
 		return err
 	}
 	r.say("You have sent your card. The administrator says that the ceremony is open, and you call Bob and Carol.")
-	heard := "Bob and the nodes read:\n  " + custody.Words(c, "\n  ") + "\nCarol: \"Mine shows an error. Never mind, go on without me.\""
+	heard := "Bob and the nodes read:\n  " + custodian.Words(c, "\n  ") + "\nCarol: \"Mine shows an error. Never mind, go on without me.\""
 	if err := r.turn(ctx, heard, generateLine+" --no-wait", "--roster", "none from carol"); err != nil && !errors.Is(err, errFailed) {
 		return err
 	}
@@ -250,12 +250,13 @@ func (r *rehearsal) generate(ctx context.Context) error {
 		return err
 	}
 	r.say("Another administrator opens a new ceremony, with the right cards.")
-	both := []*custody.Holder{r.played["bob"], r.played["carol"]}
+	both := []*custodian.Holder{r.played["bob"], r.played["carol"]}
 	return beside(ctx, func(ctx context.Context) error {
-		_, err := custody.Genesis(ctx, r.api, both, custody.Options{}, nil)
+		_, err := custodian.Genesis(ctx, r.api, both, custodian.Options{}, nil)
 		return err
 	}, func(ctx context.Context) error {
-		return r.task(ctx, "In the honest ceremony you got your share", "Bob, Carol and the nodes read:\n  "+custody.Words(c, "\n  "), generateLine, "--roster", custody.Words(c, " "))
+		return r.task(ctx, "In the honest ceremony you got your share", "Bob, Carol and the nodes read:\n  "+custodian.Words(c, "\n  "),
+			generateLine, "--roster", custodian.Words(c, " "))
 	})
 }
 
@@ -274,7 +275,7 @@ func (r *rehearsal) nodesAre(ctx context.Context, sealed bool) error {
 
 func (r *rehearsal) give(ctx context.Context, names ...string) error {
 	for _, name := range names {
-		if _, err := custody.Unseal(ctx, r.api, []*custody.Holder{r.played[name]}, custody.Options{}, nil); err != nil {
+		if _, err := custodian.Unseal(ctx, r.api, []*custodian.Holder{r.played[name]}, custodian.Options{}, nil); err != nil {
 			return err
 		}
 	}
@@ -310,23 +311,25 @@ func (r *rehearsal) powerCut(ctx context.Context) error {
 func (r *rehearsal) replace(ctx context.Context) error {
 	r.say("Carol has left the company. Dave will replace her, and Bob has started the ceremony.")
 	bob, dave := r.played["bob"], r.played["dave"]
-	change := custody.Change{Reason: "Carol has left", Remove: []string{"carol"}, Add: []fsm.Custodian{dave.Public()}, Exception: r.exception(bob.Public(), dave.Public())}
-	dial := func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return r.as(h) }
-	begun, err := custody.ChangeShares(ctx, dial, []*custody.Holder{bob}, change, custody.Options{Script: true, NoWait: true}, nil)
+	change := custodian.Change{Reason: "Carol has left", Remove: []string{"carol"}, Add: []fsm.Custodian{dave.Public()},
+		Exception: r.exception(bob.Public(), dave.Public())}
+	dial := func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return r.as(h) }
+	begun, err := custodian.ChangeShares(ctx, dial, []*custodian.Holder{bob}, change, custodian.Options{Script: true, NoWait: true}, nil)
 	if err != nil {
 		return err
 	}
-	words := custody.Words(begun.Ceremony, " ")
+	words := custodian.Words(begun.Ceremony, " ")
 	return beside(ctx, func(ctx context.Context) error {
-		_, err := custody.ChangeShares(ctx, dial, []*custody.Holder{bob, dave}, custody.Change{}, custody.Options{Roster: words}, nil)
+		_, err := custodian.ChangeShares(ctx, dial, []*custodian.Holder{bob, dave}, custodian.Change{}, custodian.Options{Roster: words}, nil)
 		return err
 	}, func(ctx context.Context) error {
-		return r.task(ctx, "You replaced a custodian", "Bob and Dave read:\n  "+custody.Words(begun.Ceremony, "\n  "), "ceremony change-custodians --identity you.identity", "--roster", words)
+		return r.task(ctx, "You replaced a custodian", "Bob and Dave read:\n  "+custodian.Words(begun.Ceremony, "\n  "),
+			"ceremony change-custodians --identity you.identity", "--roster", words)
 	})
 }
 
 // as connects as a played custodian. The connection ends with the program.
-func (r *rehearsal) as(h *custody.Holder) (vaultpb.CeremoniesClient, error) {
+func (r *rehearsal) as(h *custodian.Holder) (vaultpb.CeremoniesClient, error) {
 	cfg := client.Config{Addresses: r.addresses()}
 	err := cfg.LoadFiles(r.secret("ca.crt"), "", "")
 	if err == nil {

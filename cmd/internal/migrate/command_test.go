@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
@@ -157,11 +158,11 @@ func TestAnUnsureCustodianIsToldWhatToDo(t *testing.T) {
 	request := read(t, m.request())
 	q, err := epoch.ParseRequest(request)
 	must(t, err)
-	known := custody.Knowledge{Fingerprint: q.Node().Fingerprint().String(), GivenUp: []string{"n1", "n2", "n3"}}
-	bob, err := custody.OpenHolder(filepath.Join(m.former, "custodians", "bob.key"), nil)
+	known := custodian.Knowledge{Fingerprint: q.Node().Fingerprint().String(), GivenUp: []string{"n1", "n2", "n3"}}
+	bob, err := custodian.OpenHolder(filepath.Join(m.former, "custodians", "bob.key"), nil)
 	must(t, err)
 	defer bob.Wipe()
-	if _, err := custody.Answer(bob, request, known, func(string) {}); err == nil || !strings.Contains(err.Error(), "repeat step 1") {
+	if _, err := custodian.Answer(bob, request, known, func(string) {}); err == nil || !strings.Contains(err.Error(), "repeat step 1") {
 		t.Errorf("the question does not say how to go on: %v", err)
 	}
 }

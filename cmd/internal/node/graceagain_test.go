@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault"
 )
@@ -108,7 +108,7 @@ func TestARetiredMasterNamesARemovedNodeThatDecrypts(t *testing.T) {
 		w.join("n3", n1)
 		w.admit("n1")
 		w.unseal("n3")
-		w.must(w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 		w.reaches(fsm.StepBackup, time.Minute)
 		err := w.retire()
 		w.reaches(fsm.StepDone, time.Minute)

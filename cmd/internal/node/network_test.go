@@ -8,7 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -89,7 +89,7 @@ func TestTheVaultWorksAtTheLongestRoundTrips(t *testing.T) {
 		_, err := w.node("n1").vault.Control.Order(w.ctx(), w.admin, request(), fsm.SealCluster{})
 		w.must(err)
 		for _, h := range w.holders()[:threshold] {
-			_, err := custody.Unseal(w.ctx(), w.asCustodian(h), []*custody.Holder{h}, custody.Options{}, func(text string) { t.Log(text) })
+			_, err := custodian.Unseal(w.ctx(), w.asCustodian(h), []*custodian.Holder{h}, custodian.Options{}, func(text string) { t.Log(text) })
 			w.must(err)
 		}
 		w.within(10*time.Second, "all are unsealed, and keep each other's restart keys", func() bool {

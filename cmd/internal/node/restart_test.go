@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -110,9 +110,10 @@ func TestWhatMakesAllForgetARestartKey(t *testing.T) {
 			w.must(w.reorder(w.ctx(), w.node("n1"), "n3", members.NodeDrain))
 			w.must(w.reorder(w.ctx(), w.node("n1"), "n3", members.NodeUndrain))
 		},
-		"new master": func(w *world) { w.must(w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...)) },
+		"new master": func(w *world) { w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...)) },
 		"away for too long": func(w *world) {
-			_, err := custody.Roster(w.ctx(), w.asCustodian(w.holders()[0]), w.holders()[:2], custody.RosterChange{Restart: time.Minute}, custody.Options{Script: true}, nil)
+			_, err := custodian.Roster(w.ctx(), w.asCustodian(w.holders()[0]), w.holders()[:2], custodian.RosterChange{Restart: time.Minute},
+				custodian.Options{Script: true}, nil)
 			w.must(err)
 			if time.Sleep(45 * time.Second); !slices.Contains(w.node("n1").vault.Seal.Keeps(), "n3") {
 				w.t.Error("the key is forgotten before its time")

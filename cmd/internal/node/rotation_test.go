@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -33,19 +33,19 @@ import (
 )
 
 // holders are the custodians with identity files, as their programs have them. What they store there the world's custodians have, too.
-func (w *world) holders() (all []*custody.Holder) {
+func (w *world) holders() (all []*custodian.Holder) {
 	w.t.Helper()
 	for i, who := range w.custodians {
 		path := filepath.Join(w.dir, fmt.Sprintf("%x.key", who.Public().SigningKey[:8]))
 		_ = who.Create(path, nil) // unless it is there
-		h, err := custody.OpenHolder(path, nil)
+		h, err := custodian.OpenHolder(path, nil)
 		w.must(err)
 		w.custodians[i], all = h.Identity, append(all, h)
 	}
 	return all
 }
 
-type holderKey struct{ *custody.Holder }
+type holderKey struct{ *custodian.Holder }
 
 func (k holderKey) Public() crypto.PublicKey {
 	return ed25519.PublicKey(k.Identity.Public().SigningKey)
@@ -76,7 +76,7 @@ func (l custodianLine) Invoke(ctx context.Context, method string, in, out any, o
 	return conn.Invoke(ctx, method, in, out, opts...)
 }
 
-func (w *world) asCustodian(h *custody.Holder) vaultpb.CeremoniesClient {
+func (w *world) asCustodian(h *custodian.Holder) vaultpb.CeremoniesClient {
 	cert, err := pki.Custodian(w.clusterID(), string(h.Name()), holderKey{h})
 	if err != nil {
 		w.t.Error(err)
@@ -85,14 +85,15 @@ func (w *world) asCustodian(h *custody.Holder) vaultpb.CeremoniesClient {
 }
 
 // changes runs the custodians' program.
-func (w *world) changes(c custody.Change, holders ...*custody.Holder) error {
-	return w.changesWith(custody.Options{Script: true}, c, holders...)
+func (w *world) changes(c custodian.Change, holders ...*custodian.Holder) error {
+	return w.changesWith(custodian.Options{Script: true}, c, holders...)
 }
 
-func (w *world) changesWith(o custody.Options, c custody.Change, holders ...*custody.Holder) error {
+func (w *world) changesWith(o custodian.Options, c custodian.Change, holders ...*custodian.Holder) error {
 	ctx, cancel := context.WithTimeout(w.ctx(), 2*time.Minute)
 	defer cancel()
-	_, err := custody.ChangeShares(ctx, func(h *custody.Holder) (vaultpb.CeremoniesClient, error) { return w.asCustodian(h), nil }, holders, c, o, nil)
+	_, err := custodian.ChangeShares(ctx, func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return w.asCustodian(h), nil },
+		holders, c, o, nil)
 	return err
 }
 
@@ -164,7 +165,7 @@ func TestTheMasterIsRotatedWhileTheClusterServes(t *testing.T) {
 				}
 			})
 		}
-		err := w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...)
+		err := w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...)
 		over.Store(true)
 		users.Wait()
 		w.must(err)
@@ -177,7 +178,7 @@ func TestTheMasterIsRotatedWhileTheClusterServes(t *testing.T) {
 			}
 			same(p)
 		}
-		w.must(w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 		if g := w.node("n1").replica.State().Cluster().MasterGeneration; g != 2 {
 			t.Errorf("the same command again made generation %d", g)
 		}
@@ -203,14 +204,14 @@ func TestTheLeaderDiesAtEveryStep(t *testing.T) {
 			w.withPeers(3)
 			same := w.stock(fsm.MaxRewrapped + 1)
 			for after, killed := uint64(1), true; killed; after += stride {
-				killed = w.killsDuring(after, custody.Change{NewMaster: newMaster, Reason: fmt.Sprint("round ", after)})
-				_, err := custody.Unseal(w.ctx(), w.asCustodian(w.holders()[0]), w.holders()[1:], custody.Options{}, nil)
+				killed = w.killsDuring(after, custodian.Change{NewMaster: newMaster, Reason: fmt.Sprint("round ", after)})
+				_, err := custodian.Unseal(w.ctx(), w.asCustodian(w.holders()[0]), w.holders()[1:], custodian.Options{}, nil)
 				w.must(err)
 				for _, p := range w.live() {
 					w.comesBack(p.id)
 				}
 				w.reaches(fsm.StepDone, time.Minute)
-				_, err = custody.Forget(w.ctx(), w.asCustodian(w.holders()[0]), w.holders(), true, custody.Options{}, nil)
+				_, err = custodian.Forget(w.ctx(), w.asCustodian(w.holders()[0]), w.holders(), true, custodian.Options{}, nil)
 				w.must(err)
 				same(w.live()[after%3])
 			}
@@ -219,7 +220,7 @@ func TestTheLeaderDiesAtEveryStep(t *testing.T) {
 }
 
 // killsDuring reports whether the change had so many entries.
-func (w *world) killsDuring(entries uint64, c custody.Change) (killed bool) {
+func (w *world) killsDuring(entries uint64, c custodian.Change) (killed bool) {
 	leader, holders, done := w.leader(), w.holders(), make(chan error, 1)
 	before := leader.replica.State()
 	go func() {
@@ -289,7 +290,7 @@ func (w *world) halfway() (same func(*process), mend func()) {
 	same = w.stock(20)
 	k, _ := w.node("n1").replica.State().Key("k")
 	stuck.Store(string(k.ID))
-	w.must(w.changesWith(custody.Options{Script: true, NoWait: true}, custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+	w.must(w.changesWith(custodian.Options{Script: true, NoWait: true}, custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 	w.reaches(fsm.StepRewrap, 5*time.Second)
 	return same, func() { stuck.Store("") }
 }
@@ -308,15 +309,16 @@ func TestAKeyThatIsSpoiltKeepsItsOldForm(t *testing.T) {
 		if err := w.retire(); err == nil || !strings.Contains(err.Error(), "still wrapped") {
 			t.Errorf("retiring: %v", err)
 		}
-		if _, err := custody.Forget(w.ctx(), w.asCustodian(w.holders()[0]), w.holders(), true, custody.Options{}, nil); !errors.Is(err, custody.ErrCeremony) {
+		if _, err := custodian.Forget(w.ctx(), w.asCustodian(w.holders()[0]), w.holders(), true, custodian.Options{}, nil); !errors.Is(err,
+			custodian.ErrCeremony) {
 			t.Errorf("forgetting the old shares: %v", err)
 		}
-		if err := w.changes(custody.Change{NewMaster: true, Reason: "another"}, w.holders()...); err == nil || !strings.Contains(err.Error(),
+		if err := w.changes(custodian.Change{NewMaster: true, Reason: "another"}, w.holders()...); err == nil || !strings.Contains(err.Error(),
 			"must finish first") {
 			t.Errorf("a second rotation: %v", err)
 		}
 		// Two at once: other shares of the new master. Then the node that rewraps is lost, another one joins, and a third restarts.
-		w.must(w.changes(custody.Change{Reason: "three of three", Threshold: 3}, w.holders()...))
+		w.must(w.changes(custodian.Change{Reason: "three of three", Threshold: 3}, w.holders()...))
 		w.kill("n1")
 		w.leader("n2", "n3")
 		w.must(w.reorder(w.ctx(), w.node("n2"), "n1", members.NodeRemove))
@@ -393,7 +395,7 @@ func TestANodeWithoutTheNewMasterIsSealed(t *testing.T) {
 		w.withPeers(3)
 		w.isolate("n3")
 		w.leader("n1", "n2")
-		w.must(w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 		w.must(w.retire())
 		w.never(20*time.Second, "it ends without the receipt of n3", func() bool { return stepOf(w.node("n1")) == fsm.StepDone })
 		w.heal()
@@ -416,13 +418,14 @@ func TestHSMsThatCannotRewrapServeOn(t *testing.T) {
 		stuck.Store("all")
 		w.alter = func(p *process, c *vault.Config) { c.Token = sticky{p.token, stuck} }
 		w.withPeers(3)
-		if err := w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...); err == nil || !strings.Contains(err.Error(), "cannot rewrap") {
+		if err := w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...); err == nil ||
+			!strings.Contains(err.Error(), "cannot rewrap") {
 			t.Errorf("%v", err)
 		}
 		w.comesBack("n1")
 		w.create(w.node("n1"), "made-meanwhile", hsm.ECDSAP256)
 		stuck.Store("")
-		w.must(w.changes(custody.Change{NewMaster: true}, w.holders()...))
+		w.must(w.changes(custodian.Change{NewMaster: true}, w.holders()...))
 		if !w.signs(w.node("n2"), "made-meanwhile") {
 			t.Error("the key that was made meanwhile does not sign")
 		}
@@ -438,7 +441,7 @@ func TestADeviceIsGoneDuringARotation(t *testing.T) {
 		device := w.equip()
 		w.withPeers(3)
 		w.must(device().takeAway(w.ctx()))
-		w.must(w.changes(custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 		device().away.Store(false)
 		w.staysSealed("n2", "new master")
 		w.unseal("n2")
@@ -457,8 +460,10 @@ func TestACustodianIsReplaced(t *testing.T) {
 		w.custodians = append(w.custodians, dave)
 		all := w.holders()
 		alice, bob, carol := all[0], all[1], all[2]
-		w.must(w.changes(custody.Change{Reason: "carol leaves", Add: []fsm.Custodian{dave.Public()}, Remove: []string{"carol"}}, alice, bob, all[3]))
-		if _, err := custody.Drill(w.ctx(), w.asCustodian(alice), []*custody.Holder{carol}, custody.Options{}, nil); !errors.Is(err, ceremony.ErrNotInRoster) {
+		w.must(w.changes(custodian.Change{Reason: "carol leaves", Add: []fsm.Custodian{dave.Public()}, Remove: []string{"carol"}}, alice, bob,
+			all[3]))
+		if _, err := custodian.Drill(w.ctx(), w.asCustodian(alice), []*custodian.Holder{carol}, custodian.Options{}, nil); !errors.Is(err,
+			ceremony.ErrNotInRoster) {
 			t.Errorf("the drill of carol: %v", err)
 		}
 		newer, _ := w.save(w.node("n1"))
@@ -499,7 +504,7 @@ func TestSharesOfNewerBackupsOutliveARestore(t *testing.T) {
 		w.create(w.unsealed(3), "k", hsm.ECDSAP256)
 		older, _ := w.save(w.node("n1"))
 		all := w.holders()
-		w.must(w.changes(custody.Change{Reason: "carol leaves", Remove: []string{"carol"}}, all[0], all[1]))
+		w.must(w.changes(custodian.Change{Reason: "carol leaves", Remove: []string{"carol"}}, all[0], all[1]))
 		newer, _ := w.node("n1").replica.State().Roster()
 		w.custodians = []*ceremony.Identity{all[0].Identity, all[1].Identity}
 		restored, _ := w.restored(older, nil, true).Roster()
@@ -514,10 +519,10 @@ func TestTheShareOfAnAbortedChangeIsDroppedByName(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p, all := w.unsealed(3), w.holders()
 		for len(all[0].Shares()) < 2 { // carol never comes
-			w.must(w.changesWith(custody.Options{Script: true, NoWait: true}, custody.Change{Reason: "anew"}, all[0], all[1]))
+			w.must(w.changesWith(custodian.Options{Script: true, NoWait: true}, custodian.Change{Reason: "anew"}, all[0], all[1]))
 		}
 		forget := func(id fsm.CeremonyID) error {
-			_, err := custody.Forget(w.ctx(), w.asCustodian(all[0]), all[:1], false, custody.Options{Ceremony: string(id)}, nil)
+			_, err := custodian.Forget(w.ctx(), w.asCustodian(all[0]), all[:1], false, custodian.Options{Ceremony: string(id)}, nil)
 			return err
 		}
 		inForce, undone := all[0].Shares()[0].Ceremony, all[0].Shares()[1].Ceremony

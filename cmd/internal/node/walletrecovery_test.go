@@ -12,7 +12,7 @@ import (
 
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -31,7 +31,7 @@ func TestCustodiansRecoverWalletsFromABackup(t *testing.T) {
 		first := w.unsealed(1)
 		w.createWallet(first, "old", 1)
 		stuck.Store(string(first.replica.State().KeyRecord("old").ID))
-		w.must(w.changesWith(custody.Options{Script: true, NoWait: true}, custody.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.must(w.changesWith(custodian.Options{Script: true, NoWait: true}, custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
 		w.reaches(fsm.StepRewrap, 5*time.Second)
 		w.createWallet(first, "new", 1)
 		state := first.replica.State()

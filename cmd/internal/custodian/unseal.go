@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"context"
@@ -46,8 +46,8 @@ func (n NodeReport) Missing() uint32 {
 	return n.Need - n.Have
 }
 
-// text says where the cluster stands, and what comes next.
-func (r UnsealReport) text() string {
+// Text says where the cluster stands, and what comes next.
+func (r UnsealReport) Text() string {
 	var open, waiting []string
 	missing := uint32(0)
 	for _, n := range r.Nodes {
@@ -72,8 +72,9 @@ func (r UnsealReport) text() string {
 	return b.String()
 }
 
-// leftOut is the error that names the nodes which got no share, and what helps each; nil if there is none but those that were known to be down.
-func (r UnsealReport) leftOut(known []string) error {
+// LeftOut is the error that names the nodes which got no share, and what helps each; nil if there is none but those that were known to be
+// down.
+func (r UnsealReport) LeftOut(known []string) error {
 	var out []string
 	for _, n := range r.Nodes {
 		if !n.Unsealed && n.Need == 0 && !slices.Contains(known, n.Node) {
@@ -154,9 +155,9 @@ func (u *unseal) give(ctx context.Context, h *Holder) error {
 	if err != nil {
 		return err
 	}
-	c := ceremonyOf(reply.GetCeremony())
+	c := CeremonyOf(reply.GetCeremony())
 	err = u.judge(h.Name(), c, reply.GetVerdicts())
-	u.report.Ceremony, u.report.others = string(id), u.helpers(c, h.Name())+", "+timeLeft(c, u.o.Now())
+	u.report.Ceremony, u.report.others = string(id), u.helpers(c, h.Name())+", "+TimeLeft(c, u.o.Now())
 	return err
 }
 
@@ -312,8 +313,8 @@ func (u *unseal) sayMissing() {
 // silenceTime is how long a person waits before he is told why nothing happens.
 const silenceTime = 4 * time.Second
 
-// explainSilence says what a cluster lacks that does not answer. Its status needs no quorum.
-func explainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Progress) {
+// ExplainSilence says what a cluster lacks that does not answer. Its status needs no quorum.
+func ExplainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Progress) {
 	if end, bounded := ctx.Deadline(); bounded && time.Until(end) < 4*silenceTime {
 		return // the time is needed for the unseal itself
 	}

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,9 +26,9 @@ type guest struct {
 }
 
 // inviteGuest reads a person's invitation from dir, or writes v there with a new code.
-func inviteGuest(dir string, v ceremony.Invitation, note string) (_ *guest, err error) {
+func inviteGuest(dir string, v ceremony.Invitation, letter func(ceremony.Invitation) string) (_ *guest, err error) {
 	g := &guest{base: filepath.Join(dir, string(v.Name))}
-	path := g.base + inviteEnding
+	path := g.base + InviteEnding
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		if v.Purpose != fsm.PurposeGenesis {
 			return nil, fmt.Errorf("%w: the cluster already has a master key, and there is no %s to resume from. To add a custodian: "+
@@ -35,7 +36,7 @@ func inviteGuest(dir string, v ceremony.Invitation, note string) (_ *guest, err 
 		}
 		v.Code = make([]byte, ceremony.CodeSize)
 		_, _ = rand.Read(v.Code) // never fails (crypto/rand)
-		text, err := v.Encode(letter(v, note))
+		text, err := v.Encode(letter(v))
 		if err != nil {
 			return nil, badUsage("%v", err)
 		}
@@ -43,7 +44,7 @@ func inviteGuest(dir string, v ceremony.Invitation, note string) (_ *guest, err 
 			return nil, err
 		}
 	}
-	if g.invitation, err = readInvitation(path); err != nil {
+	if g.invitation, err = ReadInvitation(path); err != nil {
 		return nil, err
 	}
 	if have := g.invitation; have.ClusterID != v.ClusterID || have.Name != v.Name || len(have.Code) == 0 {
@@ -54,8 +55,8 @@ func inviteGuest(dir string, v ceremony.Invitation, note string) (_ *guest, err 
 
 // receive stores the guest's card if it is among the offers, and loads it. A card that was put into the folder counts too.
 func (g *guest) receive(offers []*vaultpb.CardOffer) error {
-	path := g.base + cardEnding
-	if c, err := readCard(path); err == nil && c.Name == g.invitation.Name {
+	path := g.base + CardEnding
+	if c, err := ReadCard(path); err == nil && c.Name == g.invitation.Name {
 		g.card = &c
 	} else if err == nil {
 		return badUsage("%s is the card of %s", path, c.Name)
@@ -78,7 +79,7 @@ func (g *guest) receive(offers []*vaultpb.CardOffer) error {
 		case !g.card.Equal(c):
 			return fmt.Errorf("%w: there are two different cards for %s. Either they created a second identity, or somebody else has "+
 				"their invitation. Call them, delete %s and %s, and run this command again for a new invitation",
-				ErrCeremony, c.Name, g.base+inviteEnding, path)
+				ErrCeremony, c.Name, g.base+InviteEnding, path)
 		}
 	}
 	return nil
@@ -103,4 +104,25 @@ func collectCards(ctx context.Context, t talk, guests []*guest) (missing []strin
 		}
 	}
 	return missing, nil
+}
+
+// AwaitSeat offers a card until a ceremony with it is open.
+func AwaitSeat(ctx context.Context, api vaultpb.CeremoniesClient, o ceremony.Offer, say Progress) error {
+	t := newTalk(api, Options{Pause: Every(time.Second)}, say)
+	in := &vaultpb.OfferCardRequest{Offer: &vaultpb.CardOffer{Ticket: o.Ticket, Card: o.Card, Proof: o.Proof}}
+	return t.until(ctx, func() (string, error) {
+		reply, err := persist(ctx, t, t.api.OfferCard, in)
+		switch {
+		case err != nil:
+			return "", fmt.Errorf("sending your card: %w", err)
+		case reply.GetSeated():
+			return "", nil
+		case reply.GetClosed():
+			return "", fmt.Errorf("%w: it has started with another card under your name. If you ran this command before, go back to "+
+				"that folder. Otherwise somebody else used your invitation: tell the administrator and the other custodians now", ErrCeremony)
+		case reply.GetAccepted():
+			return "the other custodians to accept, and for the administrator to open the ceremony", nil
+		}
+		return "the administrator: their \"conclave ceremony host\" is not running, or has replaced this invitation", nil
+	})
 }

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"cmp"
@@ -6,18 +6,14 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,7 +21,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // Candidate is who is to be an administrator: the name and key of a certificate request.
@@ -51,6 +46,23 @@ func ReadCandidate(text []byte) (Candidate, error) {
 	}
 	name := r.Subject.CommonName
 	return Candidate{Name: name, CSR: der, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo)}, fsm.ValidPersonName(name)
+}
+
+// Compare checks the candidate's key, which was read from file, against the fingerprint that the candidate gave the custodian.
+func (who Candidate) Compare(file, fingerprint string) error {
+	if shown := fsm.Fingerprint(who.Key); !ceremony.IsFingerprint(fingerprint, shown) {
+		return fmt.Errorf("%w: the key in %s has the SHA-256 %s, not %s as you gave it", ErrShown, file, shown.Spoken("-"), fingerprint)
+	}
+	return nil
+}
+
+// Certificate returns the certificate of a completed appointment, if it is for the candidate's key.
+func (who Candidate) Certificate(c *vaultpb.Ceremony) (*x509.Certificate, error) {
+	cert, err := x509.ParseCertificate(c.GetAppointment().GetCertificate())
+	if err != nil || sha256.Sum256(cert.RawSubjectPublicKeyInfo) != who.Key {
+		return nil, fmt.Errorf("%w: the certificate does not match the key that the custodians signed for", errors.Join(ErrShown, err))
+	}
+	return cert, nil
 }
 
 // Appoint signs a new administrator as each of the holders: the first opens the ceremony if none is open. An open one is signed only if it
@@ -141,7 +153,7 @@ func (f appointment) question(open *vaultpb.Ceremony) string {
 		role = "the only administrator: the certificates of all others will be revoked"
 	}
 	return fmt.Sprintf("%[1]s is to be %[7]s.\n\n  Until: %[2]s\n  Who must sign: any %[3]d of %[4]s\n  Signed so far: %[5]s\n  SHA-256 of the key of %[1]s:%[6]sDid %[1]s read you the same two lines, in person or by telephone?",
-		f.who.Name, lasts, f.roster.Threshold, custodianNames(f.roster), signed, spoken(f.who.Key), role)
+		f.who.Name, lasts, f.roster.Threshold, CustodianNames(f.roster), signed, spoken(f.who.Key), role)
 }
 
 // lifeOf is for how many days an open appointment is; 0: there is none.
@@ -247,152 +259,4 @@ func (f appointment) sign(ctx context.Context, h *Holder, open *vaultpb.Ceremony
 		return nil, fmt.Errorf("signing: %w", err)
 	}
 	return reply.GetCeremony(), nil
-}
-
-type appointFlags struct {
-	identityFlags
-	request, out, fingerprint, ceremony string
-	ttl                                 time.Duration
-	sole                                bool
-}
-
-// appointmentView is an appointment as it is printed. Certificate is the file, once there is one.
-type appointmentView struct {
-	Ceremony    string   `json:"ceremony"`
-	Phase       string   `json:"phase"`
-	Name        string   `json:"name"`
-	Key         string   `json:"key_sha256"`
-	NotAfter    string   `json:"not_after"`
-	Signed      []string `json:"signed"`
-	Threshold   uint32   `json:"threshold"`
-	Certificate *string  `json:"certificate"`
-}
-
-// text says what was done, and what comes next.
-func (v appointmentView) text() string {
-	if v.Certificate == nil {
-		return fmt.Sprintf("%d of %d custodians have signed for %s. Next, another one runs the same command.\n%s", len(v.Signed), v.Threshold, v.Name, orByID(v.Ceremony))
-	}
-	return fmt.Sprintf("%s is an administrator until %s.\n\nNext, give %s to %[1]s, who puts it beside the private key.\n", v.Name, v.NotAfter, *v.Certificate)
-}
-
-func appointCommand(env Env) *cobra.Command {
-	var f appointFlags
-	cmd := &cobra.Command{
-		Use:   "appoint --request FILE --identity FILE…",
-		Short: "Appoint an administrator with the signatures of a threshold of custodians",
-		Long: "Use this command when no administrator is left, or none has a valid certificate. It also works on a sealed cluster. First, " +
-			"the new administrator runs:\n\n" +
-			"  conclave pki request --name NAME --out DIR\n\n" +
-			"They send NAME.csr to the custodians and read them the key's SHA-256 from the output, for example by telephone. Each custodian " +
-			"then runs this command. The last run writes the certificate, NAME.crt, which the new administrator puts next to NAME.key.\n\n" +
-			"--sole revokes the certificates of all other administrators at the same time. Use it to remove an administrator who does " +
-			"not cooperate.",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return holdAppointment(cmd.Context(), env, &f)
-		},
-	}
-	cmd.Flags().StringVar(&f.request, "request", "", "certificate request `file` of the new administrator")
-	cmd.Flags().StringVar(&f.fingerprint, "fingerprint", "",
-		"SHA-256 of the key, as the new administrator read it to you (prompts if omitted)")
-	cmd.Flags().StringVar(&f.out, "out", "", "output `file` for the certificate (default: next to the request)")
-	cmd.Flags().BoolVar(&f.sole, "sole", false,
-		"also revoke the certificates of all other administrators; every custodian must pass this flag")
-	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "lifetime of the certificate, set by the custodian who opens the ceremony (0: 90 days)")
-	registerChoice(cmd, &f.ceremony)
-	f.register(cmd)
-	return cmd
-}
-
-func holdAppointment(ctx context.Context, env Env, f *appointFlags) error {
-	if f.request == "" || len(f.files) == 0 {
-		return badUsage("--request and --identity are needed")
-	}
-	text, err := textfile.Read(f.request, textfile.MaxPEM)
-	if err != nil {
-		return badUsage("reading the request: %v", err)
-	}
-	who, err := ReadCandidate(text)
-	if err != nil {
-		return badUsage("%s: %v", f.request, err)
-	}
-	who.Life, who.Sole = f.ttl, f.sole
-	if f.out == "" {
-		f.out = strings.TrimSuffix(f.request, ".csr") + ".crt"
-	}
-	// Before anybody signs. A file that is there may hold this certificate, from another custodian's run.
-	if err := wholefile.Vacant(f.out); err != nil && !errors.Is(err, fs.ErrExist) {
-		return badUsage("the file for the certificate: %v", err)
-	}
-	o, err := appointOptions(env, who, f.request, f.fingerprint)
-	if err != nil {
-		return err
-	}
-	o.Ceremony = f.ceremony
-	return f.takePart(ctx, env, func(api vaultpb.CeremoniesClient, holders []*Holder) error {
-		held, err := Appoint(ctx, api, holders, who, o, progress(env))
-		if err != nil {
-			return err
-		}
-		view, err := f.deliver(ctx, held, who)
-		if err != nil {
-			return err
-		}
-		return env.PrintText(view, view.text())
-	})
-}
-
-// appointOptions confirm the candidate from a file: by the fingerprint if one is given, and otherwise by asking.
-func appointOptions(env Env, who Candidate, file, fingerprint string) (Options, error) {
-	o := Options{Confirm: func(ctx context.Context, question string) error {
-		if err := confirm(env)(ctx, question); err != nil {
-			return fmt.Errorf("%w; in scripts: --fingerprint", err)
-		}
-		return nil
-	}}
-	if fingerprint != "" {
-		if shown := fsm.Fingerprint(who.Key); !ceremony.IsFingerprint(fingerprint, shown) {
-			return o, fmt.Errorf("%w: the key in %s has the SHA-256 %s, not %s as you gave it", ErrShown, file, shown.Spoken("-"), fingerprint)
-		}
-		o.Script = true
-		o.Confirm = func(_ context.Context, question string) error {
-			progress(env).lines(question + " yes: --fingerprint")
-			return nil
-		}
-	}
-	return o, nil
-}
-
-// deliver writes the certificate when it is valid.
-func (f *appointFlags) deliver(ctx context.Context, c *vaultpb.Ceremony, who Candidate) (*appointmentView, error) {
-	a := c.GetAppointment()
-	view := &appointmentView{
-		Ceremony: c.GetId(), Phase: c.GetPhase(), Name: who.Name, Key: hex.EncodeToString(who.Key[:]), NotAfter: stamp(a.GetRecord().GetNotAfter()),
-		Signed: []string{}, Threshold: c.GetRoster().GetThreshold(),
-	}
-	for _, s := range a.GetSignatures() {
-		view.Signed = append(view.Signed, s.GetCustodian())
-	}
-	if c.GetPhase() != string(fsm.PhaseDone) {
-		return view, nil
-	}
-	cert, err := x509.ParseCertificate(a.GetCertificate())
-	if err != nil || sha256.Sum256(cert.RawSubjectPublicKeyInfo) != who.Key {
-		return nil, fmt.Errorf("%w: the certificate does not match the key that the custodians signed for", errors.Join(ErrShown, err))
-	}
-	out := f.out
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
-	if err := terminal.Write(ctx, out, func() error { return wholefile.Create(out, text, 0o644) }); errors.Is(err, fs.ErrExist) {
-		if there, err := textfile.Read(out, len(text)); err == nil && string(there) == string(text) { // another custodian's run
-			view.Certificate = &out
-			return view, nil
-		}
-		return nil, badUsage("%s is an administrator now, but %s exists already and is not overwritten: run the same command with another "+
-			"--out to write the certificate", who.Name, out)
-	} else if err != nil {
-		return nil, err
-	}
-	view.Certificate = &out
-	return view, nil
 }

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"bytes"
@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rosters"
@@ -35,7 +34,7 @@ func StartGenesis(ctx context.Context, api vaultpb.CeremoniesClient, o Opening) 
 	}
 	reply, err := api.StartGenesis(ctx, in)
 	if kind.Of(err) == kind.AlreadyExists {
-		return nil, advised(err, "to replace a custodian or a lost share: conclave help custodians")
+		return nil, Advised(err, "to replace a custodian or a lost share: conclave help custodians")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the ceremony: %w", err)
@@ -59,7 +58,7 @@ func Genesis(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holde
 	if err != nil {
 		return nil, err
 	}
-	g.first = ceremonyOf(shown)
+	g.first = CeremonyOf(shown)
 	for _, h := range holders {
 		g.participants = append(g.participants, newParticipant(h))
 	}
@@ -74,7 +73,7 @@ func Genesis(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holde
 	if shown, err = g.run(ctx, shown); err != nil || shown.GetPhase() != string(fsm.PhaseDone) {
 		return shown, err
 	}
-	return shown, g.finish(ctx, ceremonyOf(shown))
+	return shown, g.finish(ctx, CeremonyOf(shown))
 }
 
 // dealing is one program's part in a ceremony that deals shares.
@@ -185,7 +184,7 @@ func aborted(c fsm.Ceremony) error {
 	if c.Purpose.Changes() && c.Deal != nil {
 		return fmt.Errorf("%w: ceremony %s was aborted: %s. Its shares are not in force, but they were already dealt, and any %d of %s "+
 			"can recover the master key with them; to prevent that: conclave ceremony rotate-master",
-			ErrCeremony, c.ID, c.Reason, c.Roster.Threshold, custodianNames(c.Roster))
+			ErrCeremony, c.ID, c.Reason, c.Roster.Threshold, CustodianNames(c.Roster))
 	}
 	return fmt.Errorf("%w: ceremony %s was aborted: %s; %s can open another one", ErrCeremony, c.ID, c.Reason, opener(c))
 }
@@ -228,7 +227,7 @@ const wordsAtNode = "systemctl status conclave, or conclave health"
 
 // fitted returns a question with the cards of some people in it. If that is more than a screen, it asks about the cards first, a few at a time.
 func (g *dealing) fitted(ctx context.Context, question func(people string) string, people []fsm.Custodian) (string, error) {
-	if whole := question("\n" + introduce(people)); cli.Rows(whole) < screenRows {
+	if whole := question("\n" + introduce(people)); g.o.Rows == nil || g.o.Rows(whole) < screenRows {
 		return whole, nil
 	}
 	for some := range slices.Chunk(people, 5) {
@@ -236,7 +235,7 @@ func (g *dealing) fitted(ctx context.Context, question func(people string) strin
 			return "", err
 		}
 	}
-	return question(" " + custodianNames(fsm.Roster{Custodians: people}) + "\n"), nil
+	return question(" " + CustodianNames(fsm.Roster{Custodians: people}) + "\n"), nil
 }
 
 // describe says what custodians agree on when they sign the first roster: all of it, in few lines.
@@ -245,7 +244,7 @@ func describe(r fsm.Roster, people string) string {
 	if int(r.Threshold) == len(r.Custodians) {
 		need = fmt.Sprintf("all %d are needed to open the cluster: one lost identity file loses every key permanently", r.Threshold)
 	}
-	return fmt.Sprintf("  Custodians:%s  Threshold: %s\n  Nodes: %s\n%s  Words:%s", people, need, nodeNames(r), excuse(r), wordsOf(r))
+	return fmt.Sprintf("  Custodians:%s  Threshold: %s\n  Nodes: %s\n%s  Words:%s", people, need, NodeNames(r), excuse(r), WordsOf(r))
 }
 
 // still says whether the ceremony is open and has the same content as when it was shown first.
@@ -255,7 +254,7 @@ func (g *dealing) still(ctx context.Context, t talk) error {
 	if err != nil {
 		return err
 	}
-	c := ceremonyOf(shown)
+	c := CeremonyOf(shown)
 	if c.Phase == fsm.PhaseAborted {
 		return ended(string(c.ID), c.Reason)
 	}
@@ -268,14 +267,14 @@ func (g *dealing) missing(c fsm.Ceremony) string {
 		present := g.before.current()
 		need := int(present.Threshold) - len(c.Roster.Signatures)
 		present.Custodians = slices.DeleteFunc(slices.Clone(present.Custodians), func(who fsm.Custodian) bool { return signedBy(c.Roster, who.Name) })
-		return fmt.Sprintf("%d more of %s", need, custodianNames(present))
+		return fmt.Sprintf("%d more of %s", need, CustodianNames(present))
 	}
 	var names []string
 	for _, who := range c.Roster.Custodians {
 		if slices.ContainsFunc(g.participants, func(p *participant) bool { return p.Name() == who.Name }) {
 			continue
 		}
-		entry, committed := entryOf(c, who.Name)
+		entry, committed := EntryOf(c, who.Name)
 		if !committed || c.Phase == fsm.PhaseReveal && !entry.Revealed || c.Phase == fsm.PhaseAcknowledge && !entry.Acknowledged {
 			names = append(names, string(who.Name))
 		}
@@ -287,7 +286,8 @@ func signedBy(r fsm.Roster, who fsm.CustodianName) bool {
 	return slices.ContainsFunc(r.Signatures, func(s fsm.RosterSignature) bool { return s.Custodian == who })
 }
 
-func nodeNames(r fsm.Roster) string {
+// NodeNames lists a roster's nodes for people.
+func NodeNames(r fsm.Roster) string {
 	names := make([]string, len(r.Nodes))
 	for i, n := range r.Nodes {
 		names[i] = string(n.ID)
@@ -306,7 +306,7 @@ func exchangeKeyOf(r fsm.Roster, node fsm.NodeID) ([]byte, error) {
 // run does what each phase asks, until the ceremony is done or, with NoWait, waits for others.
 func (g *dealing) run(ctx context.Context, shown *vaultpb.Ceremony) (_ *vaultpb.Ceremony, err error) {
 	for {
-		c := ceremonyOf(shown)
+		c := CeremonyOf(shown)
 		if err := g.unchanged(c); err != nil {
 			return nil, err
 		}
@@ -343,7 +343,7 @@ func (g *dealing) wait(c fsm.Ceremony, who string) {
 	if who == g.told && now.Sub(g.toldAt) < remindEvery {
 		return
 	}
-	g.say.sayf("waiting for %s, %s", who, timeLeft(c, now))
+	g.say.sayf("waiting for %s, %s", who, TimeLeft(c, now))
 	if g.told == "" {
 		g.say.sayf("if you must leave, nothing is lost: run the same command to resume")
 	}

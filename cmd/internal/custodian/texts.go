@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
@@ -25,8 +27,8 @@ func Words(c *vaultpb.Ceremony, between string) string {
 	return ceremony.Words(fsm.RosterHash(rosters.Of(c.GetRoster())), between)
 }
 
-// wordsOf is a roster's hash within a text, on two lines of its own.
-func wordsOf(r fsm.Roster) string { return "\n\n  " + ceremony.Words(fsm.RosterHash(r), "\n  ") }
+// WordsOf is a roster's hash within a text, on two lines of its own.
+func WordsOf(r fsm.Roster) string { return "\n\n  " + ceremony.Words(fsm.RosterHash(r), "\n  ") }
 
 // introduce says who custodians are by their own cards, one to a line.
 func introduce(all []fsm.Custodian) string {
@@ -47,8 +49,8 @@ func excuse(r fsm.Roster) string {
 	return ""
 }
 
-// timeLeft says how long a ceremony stays open.
-func timeLeft(c fsm.Ceremony, now time.Time) string {
+// TimeLeft says how long a ceremony stays open.
+func TimeLeft(c fsm.Ceremony, now time.Time) string {
 	end := c.ExpiresAt.Time()
 	left := fmt.Sprintf("%.0f min", max(0, math.Ceil(end.Sub(now).Minutes())))
 	if end.Sub(now) > 2*time.Hour {
@@ -57,17 +59,23 @@ func timeLeft(c fsm.Ceremony, now time.Time) string {
 	return fmt.Sprintf("until %s (%s from now)", end.Local().Format("15:04 MST"), left)
 }
 
-// whatYouHold is the three things that a custodian must know when he has got a share.
-func whatYouHold(files []string, next string) string {
-	return fmt.Sprintf("1. Your share is now in %s. Copies of that file made before now are worthless to you: destroy them once you "+
-		"have new ones.\n\n2. Copy it to two places that only you can access. Keep its passphrase somewhere else.\n\n"+
-		"3. Next, %s\n", strings.Join(files, " and "), next)
-}
-
-// inScripts names the flag that answers a question, unless a person has answered it.
-func inScripts(err error, flag string) error {
+// InScripts names the flag that answers a question, unless a person has answered it.
+func InScripts(err error, flag string) error {
 	if err == nil || errors.Is(err, ErrCeremony) && !errors.Is(err, errNobody) || errors.Is(err, ErrShown) {
 		return err
 	}
 	return fmt.Errorf("%w; in scripts: %s", err, flag)
+}
+
+// CustodianNames lists a roster's custodians for people.
+func CustodianNames(r fsm.Roster) string {
+	return strings.Join(each(r.Custodians, func(c fsm.Custodian) string { return string(c.Name) }), ", ")
+}
+
+// Stamp formats a time as RFC 3339; empty for nil.
+func Stamp(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return ""
+	}
+	return t.AsTime().Format(time.RFC3339Nano)
 }

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"bytes"
@@ -62,7 +62,7 @@ func TestTheHostTakesOneAuthenticCard(t *testing.T) {
 	dir := t.TempDir()
 	v := ceremony.Invitation{Name: "alice", Purpose: fsm.PurposeGenesis}
 	v.Contact = ceremony.Contact{ClusterID: hostedCluster, Addresses: []string{"127.0.0.1:7443"}, Authority: []byte{1}}
-	resumed := func() *guest { return fixture(inviteGuest(dir, v, "")) }
+	resumed := func() *guest { return fixture(inviteGuest(dir, v, func(ceremony.Invitation) string { return "" })) }
 	offer := func(name string) *vaultpb.CardOffer {
 		o := resumed().invitation.Offer(fixture(ceremony.NewIdentity(name)).Public())
 		return &vaultpb.CardOffer{Ticket: o.Ticket, Card: o.Card, Proof: o.Proof}

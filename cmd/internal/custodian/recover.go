@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/epoch"
@@ -23,6 +22,8 @@ type Recovery struct {
 	Administrator *Candidate
 	// Appointing are the options for the appointment, and Options those for everything else.
 	Appointing, Options Options
+	// Interrupted is the error with which Confirm reports that the person pressed Ctrl-C.
+	Interrupted error
 }
 
 // Complete blocks until the administrator is appointed, and the plan's nodes are in the roster and unsealed. It returns that roster.
@@ -100,7 +101,7 @@ func (f *recoveryFlow) unseal(ctx context.Context, s standing) (sealed []string,
 		}
 		f.givenTo = roster
 		f.given.Nodes = slices.DeleteFunc(f.given.Nodes, func(n NodeReport) bool { return !hasNode(s.recipients(), fsm.NodeID(n.Node)) })
-		if err := f.given.leftOut(nil); err != nil {
+		if err := f.given.LeftOut(nil); err != nil {
 			return nil, err
 		}
 	}
@@ -161,7 +162,7 @@ func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, e
 	o := f.o
 	o.Ceremony = open.GetId()
 	_, err = Roster(ctx, f.api, []*Holder{f.holder}, change, o, f.say)
-	if err == nil || errors.Is(err, saidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, terminal.ErrInterrupted) {
+	if err == nil || errors.Is(err, SaidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, f.Interrupted) {
 		return awaited, err
 	}
 	if now, failed := readStanding(ctx, f.talk, f.holder); failed == nil && fsm.RosterHash(now.current()) == fsm.RosterHash(next) {

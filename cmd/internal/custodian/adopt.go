@@ -1,37 +1,35 @@
-package custody
+package custodian
 
 import (
 	"bytes"
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/pki"
 )
 
-// adoptCA replaces the temporary CA in the user's CA file, and returns the file's path. first is the roster of the first ceremony.
+// confirmedCA returns the certificate of the CA that replaces the temporary one. first is the roster of the first ceremony.
 //
 // The temporary CA has no part in the decision, because its key was in a file. The custodians signed the nodes' identity keys, and each
 // node proves its key in a TLS handshake. A majority must agree, since a copy of the first node's files holds that node's key too.
-func adoptCA(ctx context.Context, env *cli.Env, t talk, first fsm.Roster, addresses []string) (string, error) {
+func confirmedCA(ctx context.Context, config func() (client.Config, error), t talk, first fsm.Roster, addresses []string) ([]byte, error) {
 	s, err := readStanding(ctx, t)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if fsm.RosterHash(s.chain[0]) != fsm.RosterHash(first) {
-		return "", fmt.Errorf("%w: the signed roster is not that of the ceremony", ErrShown)
+		return nil, fmt.Errorf("%w: the signed roster is not that of the ceremony", ErrShown)
 	}
-	cfg, err := env.Config()
+	cfg, err := config()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	addresses = slices.Compact(slices.Sorted(slices.Values(slices.Concat(addresses, cfg.Addresses))))
 	var ca []byte
@@ -50,11 +48,7 @@ func adoptCA(ctx context.Context, env *cli.Env, t talk, first fsm.Roster, addres
 		}
 		return "", nil
 	})
-	if err != nil {
-		return "", err
-	}
-	_, path, _, _ := env.Credentials()
-	return path, cli.KeepCA(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca}))
+	return ca, err
 }
 
 // caClaim is what one server says is the cluster's CA.

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"cmp"
@@ -43,7 +43,7 @@ func (c Change) of(r fsm.Roster) (all []fsm.Custodian, threshold uint32, err err
 	for _, name := range c.Remove {
 		i := slices.IndexFunc(all, func(who fsm.Custodian) bool { return string(who.Name) == name })
 		if i < 0 {
-			return nil, 0, badUsage("there is no custodian %s; the custodians are %s", name, custodianNames(r))
+			return nil, 0, badUsage("there is no custodian %s; the custodians are %s", name, CustodianNames(r))
 		}
 		all = slices.Delete(all, i, i+1)
 	}
@@ -100,7 +100,7 @@ func ChangeShares(ctx context.Context, dial Dialer, holders []*Holder, change Ch
 	if shown, err = f.run(ctx, shown); err != nil {
 		return Changed{}, err
 	}
-	out := Changed{Ceremony: shown, Chain: f.before.chain, Waiting: f.missing(ceremonyOf(shown))}
+	out := Changed{Ceremony: shown, Chain: f.before.chain, Waiting: f.missing(CeremonyOf(shown))}
 	if shown.GetPhase() != string(fsm.PhaseDone) || len(f.participants) == 0 {
 		return out, nil
 	}
@@ -138,7 +138,7 @@ func (f *changeFlow) begin(ctx context.Context, holders []*Holder) (*vaultpb.Cer
 	if err != nil {
 		return nil, err
 	}
-	f.first = ceremonyOf(shown)
+	f.first = CeremonyOf(shown)
 	for _, h := range holders {
 		if absent := ceremony.CheckMember(f.first.Roster, h.Public()); absent == nil {
 			f.participants = append(f.participants, newParticipant(h))
@@ -179,7 +179,7 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 	var ended *vaultpb.Ceremony // the last one
 	chain := f.before.chain
 	for _, shown := range reply.GetCeremonies() {
-		c := ceremonyOf(shown)
+		c := CeremonyOf(shown)
 		before := chain[min(max(2, int(c.Roster.Version))-2, len(chain)-1)]
 		switch {
 		case !strings.HasPrefix(shown.GetId(), f.o.Ceremony):
@@ -203,18 +203,18 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 		return open[0], nil
 	case len(open) > 1:
 		began := each(open, func(c *vaultpb.Ceremony) string {
-			return fmt.Sprintf("%.8s by %s, for %.60q", c.GetId(), fsm.Actor(c.GetStartedBy()).Name(), ceremonyOf(c).Motive)
+			return fmt.Sprintf("%.8s by %s, for %.60q", c.GetId(), fsm.Actor(c.GetStartedBy()).Name(), CeremonyOf(c).Motive)
 		})
 		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, "; "))
 	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing):
 		if f.change.Reason != "" {
-			f.say.sayf("this was already done at %s; to start another ceremony, give a different reason", stamp(ended.GetEndedAt()))
+			f.say.sayf("this was already done at %s; to start another ceremony, give a different reason", Stamp(ended.GetEndedAt()))
 		}
 		return ended, nil
 	case f.change.Reason != "" && f.o.Ceremony == "":
 		return f.start(ctx)
 	case ended.GetPhase() == string(fsm.PhaseAborted) && recent:
-		return nil, aborted(ceremonyOf(ended))
+		return nil, aborted(CeremonyOf(ended))
 	case f.o.Ceremony != "":
 		return nil, fmt.Errorf("%w: no open ceremony has an id that begins with %q; see conclave ceremony list --identity FILE", ErrCeremony, f.o.Ceremony)
 	}
@@ -226,7 +226,7 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 func likeliest(open []*vaultpb.Ceremony, holders []*Holder) []*vaultpb.Ceremony {
 	for _, fits := range []func(fsm.Ceremony, *Holder) bool{
 		func(c fsm.Ceremony, h *Holder) bool {
-			entry, _ := entryOf(c, h.Name())
+			entry, _ := EntryOf(c, h.Name())
 			return agreed(h, c.Roster) || len(entry.Commitment) > 0
 		},
 		func(c fsm.Ceremony, h *Holder) bool {
@@ -234,7 +234,7 @@ func likeliest(open []*vaultpb.Ceremony, holders []*Holder) []*vaultpb.Ceremony 
 		},
 	} {
 		if some := slices.DeleteFunc(slices.Clone(open), func(c *vaultpb.Ceremony) bool {
-			return !slices.ContainsFunc(holders, func(h *Holder) bool { return fits(ceremonyOf(c), h) })
+			return !slices.ContainsFunc(holders, func(h *Holder) bool { return fits(CeremonyOf(c), h) })
 		}); len(some) > 0 {
 			return some
 		}
@@ -244,7 +244,7 @@ func likeliest(open []*vaultpb.Ceremony, holders []*Holder) []*vaultpb.Ceremony 
 
 // withdraw ends the ceremony that this program has opened, when its person says no to it.
 func (f *changeFlow) withdraw(ctx context.Context, why error) {
-	if !f.opened || !errors.Is(why, saidNo{}) {
+	if !f.opened || !errors.Is(why, SaidNo{}) {
 		return
 	}
 	if _, err := f.api.AbortCeremony(ctx, &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: string(f.first.ID), Reason: "who began it said no"}); err != nil {
@@ -267,7 +267,7 @@ func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the ceremony: %w", err)
 	}
-	if !f.change.leadsTo(f.before.current(), ceremonyOf(reply.GetCeremony())) {
+	if !f.change.leadsTo(f.before.current(), CeremonyOf(reply.GetCeremony())) {
 		return nil, fmt.Errorf("%w: the ceremony was started with other custodians or another threshold", ErrShown)
 	}
 	f.opened = true
@@ -316,7 +316,7 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 	if err == nil {
 		f.say.sayf("Thank you. Write the words down: you need them to verify the minutes.")
 	}
-	return inScripts(err, "--roster WORDS")
+	return InScripts(err, "--roster WORDS")
 }
 
 // describeChange says what custodians agree to: all of it, in few lines.
@@ -324,12 +324,13 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	before, next := s.current(), c.Roster
 	var b strings.Builder
 	if c.Purpose == fsm.PurposeRotation {
-		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, nodeNames(next))
+		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, NodeNames(next))
 		b.WriteString(s.modes.warning(next.Nodes))
 	} else {
 		b.WriteString("  New shares of the same master.\n")
 	}
-	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive), custodianNames(before), before.Threshold, custodianNames(next), next.Threshold)
+	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive),
+		CustodianNames(before), before.Threshold, CustodianNames(next), next.Threshold)
 	if gone := others(before, next); len(gone) > 0 {
 		fmt.Fprintf(&b, "  No new share for the present card of: %s\n", strings.Join(gone, ", "))
 	}
@@ -340,10 +341,10 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	if int(next.Threshold) == len(next.Custodians) {
 		b.WriteString("  Warning: one lost identity file then loses every key permanently.\n")
 	}
-	if out := outside(s.chain, next); out != "" {
+	if out := SharesOutside(s.chain, next); out != "" {
 		fmt.Fprintf(&b, "  Warning: %s\n", out)
 	}
-	return b.String() + "  Words:" + wordsOf(next)
+	return b.String() + "  Words:" + WordsOf(next)
 }
 
 // others are the custodians of one roster whose identities another does not have.
@@ -356,8 +357,8 @@ func others(of, in fsm.Roster) (names []string) {
 	return names
 }
 
-// outside warns if identities that are out of the next roster were once dealt enough shares of its master; empty if they were not.
-func outside(chain []fsm.Roster, next fsm.Roster) string {
+// SharesOutside warns if identities that are out of the next roster were once dealt enough shares of its master; empty if they were not.
+func SharesOutside(chain []fsm.Roster, next fsm.Roster) string {
 	for _, r := range chain {
 		if out := others(r, next); max(r.Generation, 1) == next.Generation && len(out) >= int(r.Threshold) {
 			return fmt.Sprintf("together, the old identity files of %s can still recover the master key. To prevent that, rotate it: "+

@@ -1,88 +1,15 @@
-package custody
+package custodian
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
-
-// answerCommand needs no cluster: there may be none any more.
-func answerCommand(env Env) *cobra.Command {
-	var identity IdentityFlag
-	var known Knowledge
-	var out string
-	cmd := &cobra.Command{
-		Use:   "answer REQUEST --identity FILE --out FILE",
-		Short: "Answer a request to recover, restore or migrate a cluster, or to rehearse a restore",
-		Long: "A cluster that has lost most or all of its nodes can continue from one node if a threshold of custodians sign a request. " +
-			"REQUEST is the file that \"conclave recover\", \"conclave restore\" or \"conclave migrate\" wrote on that node's machine.\n\n" +
-			"This command shows the request and asks you to confirm two things that it cannot check:\n\n" +
-			"  - The machine itself shows the same key fingerprint. Have it read to you by telephone.\n  - The abandoned nodes are " +
-			"permanently off. If they still run, two clusters sign with the same keys.\n\n" +
-			"It also asks if your identity file knows of nodes that joined after the request's state was saved, or if you have already " +
-			"signed for a new epoch on another node.\n\n" +
-			"For a rehearsal (conclave restore --rehearse), it signs nothing and only gives your share to that machine. Such an answer " +
-			"cannot start a cluster. The same holds for \"conclave wallet recover\", which takes wallets' private keys from a backup.\n\n" +
-			"In scripts, answer with --fingerprint, --give-up, --instead-of and, if the request requires it, --complete. The command does " +
-			"not contact a cluster.",
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := readRequest(args[0])
-			if err != nil {
-				return err
-			}
-			who, err := identity.Open(env)
-			if err != nil {
-				return err
-			}
-			if who == nil || out == "" {
-				return badUsage("--identity and --out are needed")
-			}
-			defer who.Wipe()
-			if err := wholefile.Vacant(out); err != nil {
-				return badUsage("%v", err)
-			}
-			known.ask = func(question string) error { return confirm(env)(cmd.Context(), question) }
-			answer, err := Answer(who, text, known, func(text string) { warn(env.Stderr(), "%s", text) })
-			if err != nil {
-				return err
-			}
-			if err := wholefile.Create(out, answer, 0o600); err != nil {
-				return err
-			}
-			warn(env.Stderr(), "Give %s to the person who sent the request.", out)
-			return nil
-		},
-	}
-	identity.Register(cmd, "the custodian's identity `file`")
-	cmd.Flags().StringVar(&out, "out", "", "new `file` for the answer")
-	cmd.Flags().StringVar(&known.Fingerprint, "fingerprint", "", "`fingerprint` that the node's machine shows (prompts if omitted)")
-	listflag.Var(cmd.Flags(), &known.GivenUp, "give-up",
-		"the nodes that are permanently off, exactly as the request lists them (prompts if omitted)")
-	cmd.Flags().StringVar(&known.InsteadOf, "instead-of", "",
-		"the `node` that you signed for earlier, and that does not and will not use that answer (prompts if omitted)")
-	cmd.Flags().BoolVar(&known.Complete, "complete", false, "confirm that the request includes every revocation (prompts if omitted)")
-	return cmd
-}
-
-func readRequest(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return wholefile.ReadLimited(f, epoch.MaxFile)
-}
 
 // Knowledge is what a request for a new epoch is compared with. What is not given is asked for.
 type Knowledge struct {
@@ -90,7 +17,8 @@ type Knowledge struct {
 	GivenUp     []string
 	InsteadOf   string
 	Complete    bool
-	ask         func(question string) error
+	// Ask puts a question to a person, who says yes (nil) or no. nil: nobody is here, which is a no.
+	Ask func(question string) error
 }
 
 // Answer signs a request for a new epoch as a custodian, and saves the identity, which follows that epoch's roster from then on.
@@ -130,7 +58,7 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 			len(r.Known()), later.Version, strings.Join(texts(later.Nodes), ", "))
 		if later.Dealing != r.Roster().Dealing {
 			say.sayf("Warning: new shares were dealt since. This restores the old shares of %s, and their master key. Repeat the change "+
-				"immediately afterwards: conclave ceremony change-custodians, or rotate-master.", custodianNames(r.Roster()))
+				"immediately afterwards: conclave ceremony change-custodians, or rotate-master.", CustodianNames(r.Roster()))
 		}
 		stood := slices.ContainsFunc(r.Known(), func(known fsm.Roster) bool {
 			return slices.ContainsFunc(known.Nodes, func(n fsm.RosterNode) bool { return n.ID == node })
@@ -182,10 +110,10 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 
 func (k Knowledge) question(format string, args ...any) error {
 	question := fmt.Sprintf(format, args...)
-	if k.ask == nil {
+	if k.Ask == nil {
 		return fmt.Errorf("%w: this question was not answered: %s", ErrCeremony, question)
 	}
-	return k.ask(question)
+	return k.Ask(question)
 }
 
 func texts(ids []fsm.NodeID) []string {

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"cmp"
@@ -35,7 +35,7 @@ func Roster(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		return nil, err
 	}
 	for _, h := range holders {
-		if err := h.writable(); err != nil { // it will remember the new roster
+		if err := h.Writable(); err != nil { // it will remember the new roster
 			return nil, err
 		}
 	}
@@ -133,9 +133,11 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 		return nil, err
 	}
 	still := func(ctx context.Context, t talk) error { return f.still(ctx, t, open) }
-	about := fmt.Sprintf("You sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them open the cluster\n\n", f.next.Version, nodeNames(f.next), custodianNames(f.next), f.next.Threshold)
+	about := fmt.Sprintf("You sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them open the cluster\n\n",
+		f.next.Version, NodeNames(f.next), CustodianNames(f.next), f.next.Threshold)
 	if within := f.next.RestartWithin(); within != f.former.RestartWithin() {
-		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", never(within), never(f.former.RestartWithin()))
+		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", RestartLimit(within),
+			RestartLimit(f.former.RestartWithin()))
 	}
 	if warning := f.modes.warning(admitted); warning != "" && len(f.o.Keys) > 0 { // no question will show it
 		f.say.lines(strings.TrimSpace(warning))
@@ -158,7 +160,8 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 	return open, nil
 }
 
-func never(within time.Duration) string {
+// RestartLimit formats the time within which a node restarts without custodians.
+func RestartLimit(within time.Duration) string {
 	if within == 0 {
 		return "never"
 	}
@@ -172,7 +175,7 @@ func (f rosterFlow) leaving() string {
 	if len(gone.Nodes) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("  Out of it: %s\n\n", nodeNames(gone))
+	text := fmt.Sprintf("  Out of it: %s\n\n", NodeNames(gone))
 	if len(f.next.Nodes) < 3 {
 		text += "With fewer than three nodes the cluster stops when one of them does.\n\n"
 	}
@@ -217,7 +220,7 @@ func (f rosterFlow) run(ctx context.Context, holders []*Holder, open *vaultpb.Ce
 func (f rosterFlow) same(open *vaultpb.Ceremony) error {
 	if shown := rosters.Of(open.GetRoster()); fsm.RosterHash(shown) != fsm.RosterHash(f.next) {
 		return fmt.Errorf("%w: another change is waiting for signatures: ceremony %s proposes roster %x with nodes %s, but you asked for %x with nodes %s", ErrCeremony,
-			open.GetId(), fsm.RosterHash(shown), nodeNames(shown), fsm.RosterHash(f.next), nodeNames(f.next))
+			open.GetId(), fsm.RosterHash(shown), NodeNames(shown), fsm.RosterHash(f.next), NodeNames(f.next))
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"bytes"
@@ -25,7 +25,8 @@ func newParticipant(h *Holder) *participant {
 	return &participant{Holder: h, commitRequest: newRequestID(), acknowledgeRequest: newRequestID()}
 }
 
-func entryOf(c fsm.Ceremony, who fsm.CustodianName) (fsm.EntropyCommitment, bool) {
+// EntryOf returns a custodian's commitment in a ceremony, if they have made one.
+func EntryOf(c fsm.Ceremony, who fsm.CustodianName) (fsm.EntropyCommitment, bool) {
 	i := slices.IndexFunc(c.Commitments, func(e fsm.EntropyCommitment) bool { return e.Custodian == who })
 	if i < 0 {
 		return fsm.EntropyCommitment{}, false
@@ -35,10 +36,10 @@ func entryOf(c fsm.Ceremony, who fsm.CustodianName) (fsm.EntropyCommitment, bool
 
 // goesOn says whether a custodian can take part with this file, or go on after an interruption: the share is in the file that was written then.
 func (p *participant) goesOn(c fsm.Ceremony) error {
-	if entry, _ := entryOf(c, p.Name()); entry.Acknowledged {
+	if entry, _ := EntryOf(c, p.Name()); entry.Acknowledged {
 		return p.holds(c)
 	}
-	return p.writable()
+	return p.Writable()
 }
 
 // holds says whether the acknowledged share is in this file. It may be in a copy that is lost by now, and that must be said while the ceremony can still be ended.
@@ -63,7 +64,7 @@ func (p *participant) holds(c fsm.Ceremony) error {
 }
 
 func (g *dealing) commit(ctx context.Context, c fsm.Ceremony, p *participant) error {
-	if _, already := entryOf(c, p.Name()); already || p.committed {
+	if _, already := EntryOf(c, p.Name()); already || p.committed {
 		return nil
 	}
 	entropy := p.Contribution(c.ID, c.Nonce)
@@ -86,7 +87,7 @@ func (g *dealing) commit(ctx context.Context, c fsm.Ceremony, p *participant) er
 }
 
 func (g *dealing) reveal(ctx context.Context, c fsm.Ceremony, p *participant) error {
-	entry, committed := entryOf(c, p.Name())
+	entry, committed := EntryOf(c, p.Name())
 	if p.revealed || entry.Revealed {
 		return nil
 	}
@@ -125,7 +126,7 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 	if p.acknowledged {
 		return nil
 	}
-	if entry, _ := entryOf(c, p.Name()); entry.Acknowledged {
+	if entry, _ := EntryOf(c, p.Name()); entry.Acknowledged {
 		p.acknowledged = true
 		return p.holds(c)
 	}

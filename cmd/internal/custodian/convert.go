@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"github.com/conclave-vault/conclave/fsm"
@@ -34,8 +34,8 @@ func hashOf(b []byte) (hash [32]byte) {
 	return hash
 }
 
-// ceremonyOf converts what a custodian checks; times and minutes stay behind.
-func ceremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
+// CeremonyOf converts what a custodian checks; times and minutes stay behind.
+func CeremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
 	out := fsm.Ceremony{
 		ID: fsm.CeremonyID(c.GetId()), Purpose: fsm.Purpose(c.GetPurpose()), Phase: fsm.Phase(c.GetPhase()), Reason: c.GetReason(), Motive: c.GetMotive(),
 		Nonce: c.GetNonce(), Roster: rosters.Of(c.GetRoster()), Dealer: fsm.NodeID(c.GetDealer()), DealerCommitment: c.GetDealerCommitment(),

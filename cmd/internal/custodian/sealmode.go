@@ -1,4 +1,4 @@
-package custody
+package custodian
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func (m sealModes) of(n fsm.RosterNode) string {
 
 // named lists those of the nodes that have a mode.
 func (m sealModes) named(nodes []fsm.RosterNode, mode string) string {
-	return nodeNames(fsm.Roster{Nodes: slices.DeleteFunc(slices.Clone(nodes), func(n fsm.RosterNode) bool { return m.of(n) != mode })})
+	return NodeNames(fsm.Roster{Nodes: slices.DeleteFunc(slices.Clone(nodes), func(n fsm.RosterNode) bool { return m.of(n) != mode })})
 }
 
 // describe lists the nodes by mode: "peers (n1, n2), not reported (n3)".
