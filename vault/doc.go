@@ -13,10 +13,12 @@
 //	Access    vault/access    grants, groups and requests for approval
 //	Logins    vault/oidc      sessions for people who log in at an OpenID Connect provider
 //	Issuers   vault/issuer    certificates and tokens for others
-//	Factors   factors.go: TOTP devices; security keys are checked by vault/webauthn
-//	AWS       awscredentials.go: the secrets by which SigV4 signatures are checked
+//	Factors   vault/identity/factors   TOTP devices and security keys
+//	AWS       vault/identity/awscreds  the secrets by which SigV4 signatures are checked
+//	Objects   vault/objects   the secrets of KMIP clients
+//	Tang      vault/tang      key uses for Clevis
 //	Keys      keys.go, keyorder.go, import.go, export.go
-//	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go, tang.go: the use of keys
+//	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets
 //	Classes   classes.go
 //	Uses      uses.go: what the usage logs of all nodes have; replay.go: what a change would have refused
 //	Backups   backup.go: the cluster in a file of vault/backup

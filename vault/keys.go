@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/tang"
 )
 
 // Keys is the catalog: it makes keys, changes them, and hands their material in and out. Nothing of it uses one.
@@ -111,7 +112,7 @@ func (ks *Keys) mayCreate(ctx context.Context, c policy.Principal, a fsm.Action,
 	if err := fsm.ValidKeyName(string(n.Name)); err != nil {
 		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
-	if err := checkTangNetworks(n.Tang); err != nil {
+	if err := tang.CheckNetworks(n.Tang); err != nil {
 		return err
 	}
 	if !n.Algorithm.Known() {

@@ -18,17 +18,20 @@ import (
 	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity/awscreds"
+	"github.com/conclave-vault/conclave/vault/identity/factors"
 	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/journal"
 	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/objects"
 	"github.com/conclave-vault/conclave/vault/oidc"
 	"github.com/conclave-vault/conclave/vault/record"
 	"github.com/conclave-vault/conclave/vault/replica"
 	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/tang"
 	"github.com/conclave-vault/conclave/vault/topology"
 	"github.com/conclave-vault/conclave/vault/usage"
 	"github.com/conclave-vault/conclave/vault/wallet"
-	"github.com/conclave-vault/conclave/vault/webauthn"
 )
 
 // Config of a Vault. Every field is needed unless it says otherwise; a vault without a journal and a usage log cannot be built.
@@ -121,13 +124,14 @@ type Vault struct {
 	Record       *record.Keeper
 	Access       *access.Keeper
 	Logins       *oidc.Logins
-	Factors      *Factors
-	AWS          *AWSCredentials
-	SecurityKeys webauthn.Party
+	Factors      *factors.TOTP
+	AWS          *awscreds.Store
+	SecurityKeys factors.Party
 	Issuers      *issuer.Keeper
 	Wallets      *wallet.Keeper
 	Keys         *Keys
-	Objects      *Objects
+	Objects      *objects.Store
+	Tang         *tang.Keys
 	Crypto       *Crypto
 	Classes      *Classes
 	Uses         *Uses
@@ -201,11 +205,15 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups.taken = cfg.BackedUp
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
-	v.Objects = &Objects{keys: v.Keys}
-	v.Factors = &Factors{plane: v.Control, keys: v.Keys, crypto: v.Crypto}
-	v.AWS = &AWSCredentials{plane: v.Control, keys: v.Keys, crypto: v.Crypto, members: v.Members, opened: map[string]*AWSSecret{}}
-	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control, providerSecrets{v.Factors})
-	v.SecurityKeys = webauthn.Party{Plane: v.Control, Secret: v.Members.Secret}
+	v.Objects = objects.New(objects.Config{
+		Control: v.Control, Seal: v.Seal, Guard: g, Token: cfg.Token, NewKeyID: newKeyID, Generate: v.Keys.generate, Written: v.Keys.written,
+	})
+	v.Tang = tang.New(v.Control, g)
+	secrets := func(kind secretKind) ownSecrets { return ownSecrets{kind: kind, keys: v.Keys, crypto: v.Crypto} }
+	v.Factors = factors.NewTOTP(v.Control, cfg.Token, secrets(totpSecrets))
+	v.AWS = awscreds.New(v.Control, secrets(awsSecrets), v.Members)
+	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control, secrets(providerSecrets))
+	v.SecurityKeys = factors.Party{Plane: v.Control, Secret: v.Members.Secret}
 	v.Issuers = issuer.New(v.Control, g)
 	v.Wallets = wallet.New(v.Control, g)
 	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
@@ -245,7 +253,7 @@ func (v *Vault) Run(ctx context.Context) error {
 func (v *Vault) react(s *fsm.State) {
 	v.Seal.React(s)
 	v.Crypto.react(s)
-	v.AWS.react(s)
+	v.AWS.React(s)
 	v.Keys.forgetImportKeys()
 	v.budgets.react(s)
 	v.Members.React(s)

@@ -9,7 +9,7 @@
 issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
 kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/ops/kmip'
-aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/aws cmd/internal/commands/ops/aws'
+aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/identity/awscreds/ vault/ownsecrets cmd/internal/commands/ops/aws'
 p11='transport/p11/ cmd/internal/commands/ops/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
@@ -49,7 +49,7 @@ part browser "the driver of Chromium finds the faults that are planted in pages"
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" slice=21 \
   package=interop/console pages="console" install="$chromium jq" \
-  covers="transport/console/ vault/webauthn/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
+  covers="transport/console/ vault/identity/factors/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
   covers="vault/oidc/ cmd/internal/login/ cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"

@@ -10,8 +10,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/objects"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -31,7 +31,7 @@ func (s objectsServer) reply(k fsm.Key, index uint64, err error) (*vaultpb.Objec
 func (s objectsServer) CreateObject(ctx context.Context, r *vaultpb.CreateObjectRequest) (*vaultpb.ObjectReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ObjectReply, error) {
 		defer clear(r.GetSecret())
-		return s.reply(s.vault.Objects.Create(ctx, c, fsm.RequestID(r.GetRequestId()), vault.NewObject{
+		return s.reply(s.vault.Objects.Create(ctx, c, fsm.RequestID(r.GetRequestId()), objects.NewObject{
 			Folder: r.GetFolder(), Content: contentFromPB(r.GetContent()), Secret: r.GetSecret(),
 			Attributes: each(r.GetAttributes(), attributeFromPB),
 			ActivateAt: fsm.TimeOf(moment(r.GetActivateAt())), DeactivateAt: fsm.TimeOf(moment(r.GetDeactivateAt())),

@@ -10,13 +10,13 @@ import (
 
 // GetTangAdvertisement implements vaultpb.CryptoServer.
 func (s cryptoServer) GetTangAdvertisement(ctx context.Context, r *vaultpb.GetTangAdvertisementRequest) (*vaultpb.TangReply, error) {
-	o, err := s.vault.Crypto.AdvertiseTang(ctx, pipeline.AddressOf(ctx), fsm.KeyName(r.GetName()), r.GetThumbprint())
+	o, err := s.vault.Tang.Advertise(ctx, pipeline.AddressOf(ctx), fsm.KeyName(r.GetName()), r.GetThumbprint())
 	return &vaultpb.TangReply{Json: o.Bytes, Index: o.Index}, err
 }
 
 // RecoverTang implements vaultpb.CryptoServer.
 func (s cryptoServer) RecoverTang(ctx context.Context, r *vaultpb.RecoverTangRequest) (*vaultpb.TangReply, error) {
-	o, err := s.vault.Crypto.RecoverTang(ctx, pipeline.AddressOf(ctx), fsm.KeyName(r.GetName()), r.GetThumbprint(), r.GetJwk())
+	o, err := s.vault.Tang.Recover(ctx, pipeline.AddressOf(ctx), fsm.KeyName(r.GetName()), r.GetThumbprint(), r.GetJwk())
 	return &vaultpb.TangReply{Json: o.Bytes, Index: o.Index}, err
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/identity/awscreds"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -84,7 +84,7 @@ func (s *Pipeline) verifySettled(ctx context.Context, v *visitor, sig *Signature
 }
 
 // verify makes the visitor the holder of the credential, if the signature is good and recent.
-func (s *Pipeline) verify(v *visitor, sig *Signature, state *fsm.State, c *fsm.Certificate, secret *vault.AWSSecret) error {
+func (s *Pipeline) verify(v *visitor, sig *Signature, state *fsm.State, c *fsm.Certificate, secret *awscreds.Secret) error {
 	if !secret.Verifies(sig.Scope, sig.StringToSign, sig.Value) {
 		sig.Wrong = true
 		return fmt.Errorf("%w: the signature does not match; check the secret access key, and that no proxy changes the Host header",

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -35,14 +36,14 @@ const noncePrefix = "conclave-"
 // Logins opens sessions at one node.
 type Logins struct {
 	plane   *control.Plane
-	secrets Secrets
+	secrets identity.Secrets
 
 	mu   sync.Mutex
 	keys map[string]*keySet // by provider
 }
 
 // NewLogins starts nothing.
-func NewLogins(plane *control.Plane, secrets Secrets) *Logins {
+func NewLogins(plane *control.Plane, secrets identity.Secrets) *Logins {
 	return &Logins{plane: plane, secrets: secrets, keys: map[string]*keySet{}}
 }
 

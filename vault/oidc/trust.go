@@ -15,13 +15,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Secrets encrypts what the nodes present to providers, under a key of the cluster. Both methods need an unsealed node.
-type Secrets interface {
-	Seal(ctx context.Context, purpose string, secret []byte) ([]byte, error)
-	// Open fails unless the purpose is the one that Seal was given. The caller wipes the result.
-	Open(ctx context.Context, purpose string, sealed []byte) ([]byte, error)
-}
-
 // Credentials are what the nodes present to a provider, in clear. Either may be empty.
 type Credentials struct {
 	ClientSecret, DiscoveryToken []byte

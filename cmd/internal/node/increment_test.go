@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/objects"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
@@ -38,7 +38,7 @@ func TestARestoreIncludesTheIncrement(t *testing.T) {
 		w.create(first, "new", hsm.Ed25519)
 		w.createWallet(first, "hot", 1)
 		object, _, err := first.vault.Objects.Create(w.ctx(), w.admin, request(),
-			vault.NewObject{Folder: "kmip/db", Content: fsm.Content{Type: fsm.SymmetricKey, Bits: 256}})
+			objects.NewObject{Folder: "kmip/db", Content: fsm.Content{Type: fsm.SymmetricKey, Bits: 256}})
 		w.must(err)
 		w.must(wholefile.Write(autobackup.Increment(saved), func(out io.Writer) error {
 			_, err := first.vault.Backups.SaveIncrement(w.ctx(), out, base)

@@ -1,4 +1,4 @@
-package vault
+package factors
 
 import (
 	"context"
@@ -14,34 +14,38 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Factors are people's TOTP devices (RFC 6238, with SHA-1 and six digits, which every app has). Their secrets rest under a key of the vault, so it takes an unsealed node to check a code.
-type Factors struct {
-	plane  *control.Plane
-	keys   *Keys
-	crypto *Crypto
+// TOTP enrols and checks people's TOTP devices (RFC 6238, with SHA-1 and six digits, which every app has). Their secrets are encrypted
+// under a key of the vault, so it takes an unsealed node to check a code.
+type TOTP struct {
+	plane   *control.Plane
+	token   hsm.Token // for randomness
+	secrets identity.Secrets
+}
+
+// NewTOTP returns the TOTP of a node. The purpose that it passes to secrets is the ID of the device's holder.
+func NewTOTP(plane *control.Plane, token hsm.Token, secrets identity.Secrets) *TOTP {
+	return &TOTP{plane: plane, token: token, secrets: secrets}
 }
 
 // Enrol gives the caller a new secret, as the otpauth URI that apps read. It counts once he has verified a code of it.
-func (f *Factors) Enrol(ctx context.Context, c policy.Principal) (uri string, index uint64, err error) {
+func (f *TOTP) Enrol(ctx context.Context, c policy.Principal) (uri string, index uint64, err error) {
 	if err := f.plane.Authorize(ctx, c, fsm.ActionOf(fsm.EnrolFactor{}), fsm.Resource{}); err != nil {
-		return "", 0, err
-	}
-	if err := f.keys.makeOwn(ctx, fsm.FactorKey); err != nil {
 		return "", 0, err
 	}
 	secret := make([]byte, 20) // RFC 4226 §4
 	defer clear(secret)
-	if err := f.crypto.token.Random(secret); err != nil {
+	if err := f.token.Random(secret); err != nil {
 		return "", 0, err
 	}
-	sealed, err := f.crypto.encrypt(inside(ctx), f.request(fsm.OpSealFactor), Plaintext{Bytes: secret, Context: Context{"holder": string(c.ID)}})
+	sealed, err := f.secrets.Seal(ctx, string(c.ID), secret)
 	if err != nil {
 		return "", 0, err
 	}
-	done, err := f.plane.OrderOnce(ctx, c, fsm.EnrolFactor{Sealed: sealed.Bytes})
+	done, err := f.plane.OrderOnce(ctx, c, fsm.EnrolFactor{Sealed: sealed})
 	if err != nil {
 		return "", 0, err
 	}
@@ -52,32 +56,8 @@ func (f *Factors) Enrol(ctx context.Context, c policy.Principal) (uri string, in
 	return key.URL(), done.Index, nil
 }
 
-func (f *Factors) request(op fsm.Action) guard.Request {
-	return guard.Request{Caller: f.plane.Self(f.plane.State()), Op: op, Name: fsm.FactorKey}
-}
-
-// inside is for a result that stays in the node: the caller's connection is not its way out.
-func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
-
-// makeOwn makes one of the cluster's own AES keys when it is first needed.
-func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
-	if ks.plane.State().KeyRecord(name) != nil {
-		return nil
-	}
-	id := newKeyID()
-	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
-	if err != nil {
-		return err
-	}
-	r, err := ks.plane.Report(ctx, NewKey{Name: name, Algorithm: hsm.AES256GCM}.command(id, m))
-	if r.Code == fsm.CodeExists { // another node was faster
-		return nil
-	}
-	return err
-}
-
 // Verify checks a code, and returns until when it counts for the caller's credential. The caller learns the verdict only when the log has it, so every guess is counted.
-func (f *Factors) Verify(ctx context.Context, c policy.Principal, code string) (until fsm.Time, index uint64, err error) {
+func (f *TOTP) Verify(ctx context.Context, c policy.Principal, code string) (until fsm.Time, index uint64, err error) {
 	s, err := f.plane.CurrentFor(ctx, c, fsm.ActionOf(fsm.VerifyFactor{}), fsm.Resource{})
 	if err != nil {
 		return 0, 0, err
@@ -89,15 +69,16 @@ func (f *Factors) Verify(ctx context.Context, c policy.Principal, code string) (
 	case len(code) != 6 || strings.Trim(code, "0123456789") != "":
 		return 0, 0, fmt.Errorf("%w: a code has six digits", control.ErrInvalid)
 	}
-	secret, err := f.crypto.decrypt(inside(ctx), f.request(fsm.OpOpenFactor), Ciphertext{Bytes: device.Sealed, Context: Context{"holder": string(c.ID)}})
+	secret, err := f.secrets.Open(ctx, string(c.ID), device.Sealed)
 	if err != nil {
 		return 0, 0, err
 	}
-	defer clear(secret.Bytes)
+	defer clear(secret)
 	now, _ := f.plane.Clock.Known()
 	step := uint64(fsm.TimeOf(now).Sub(0) / fsm.FactorStep)
 	verdict, steps := fsm.VerifyFactor{Enrolled: device.Index}, []uint64{step + 1, step, step - 1} // RFC 6238 §5.2 allows one of drift
-	if i := slices.IndexFunc(steps, func(n uint64) bool { return hotp.Validate(code, n, base32.StdEncoding.EncodeToString(secret.Bytes)) }); i >= 0 {
+	matches := func(n uint64) bool { return hotp.Validate(code, n, base32.StdEncoding.EncodeToString(secret)) }
+	if i := slices.IndexFunc(steps, matches); i >= 0 {
 		verdict.Step = steps[i]
 	}
 	done, err := f.plane.OrderOnce(ctx, c, verdict)

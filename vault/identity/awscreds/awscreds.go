@@ -1,4 +1,5 @@
-package vault
+// Package awscreds creates AWS credentials, and checks SigV4 signatures with their secrets. transport/aws parses the requests.
+package awscreds
 
 import (
 	"context"
@@ -10,27 +11,31 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// AWSCredentials keeps the secrets by which SigV4 signatures are checked. They rest under a key of the vault. An unsealed node keeps
+// Store keeps the secrets by which SigV4 signatures are checked. They rest under a key of the vault. An unsealed node keeps
 // those in memory that it has opened, until they are revoked or it is sealed. Knowing a secret proves who calls and gives no right:
 // policy looks for a revocation at every call, as for any token.
-type AWSCredentials struct {
+type Store struct {
 	plane   *control.Plane
-	keys    *Keys
-	crypto  *Crypto
+	secrets identity.Secrets
 	members *members.Keeper
 
 	mu      sync.RWMutex
-	opened  map[string]*AWSSecret // by the credential's id
-	checked uint64                // the last restriction that react has seen
+	opened  map[string]*Secret // by the credential's id
+	checked uint64             // the last restriction that React has seen
+}
+
+// New returns the Store of a node. The purpose that it passes to secrets is the SHA-256 hash of the secret, in hex.
+func New(plane *control.Plane, secrets identity.Secrets, m *members.Keeper) *Store {
+	return &Store{plane: plane, secrets: secrets, members: m, opened: map[string]*Secret{}}
 }
 
 // Create records the AWS credential that the caller has signed a warrant for.
-func (a *AWSCredentials) Create(
+func (a *Store) Create(
 	ctx context.Context, c policy.Principal, g warrant.Warrant, signature warrant.Signature, secret string,
 ) (fsm.Certificate, uint64, error) {
 	if err := a.plane.Authorize(ctx, c, fsm.ActionOf(fsm.CreateToken{}), fsm.Resource{}); err != nil {
@@ -43,54 +48,46 @@ func (a *AWSCredentials) Create(
 	if err := a.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(2, "an AWS credential") }); err != nil {
 		return fsm.Certificate{}, 0, err
 	}
-	if err := a.keys.makeOwn(ctx, fsm.CredentialKey); err != nil {
-		return fsm.Certificate{}, 0, err
-	}
-	sealed, err := a.crypto.encrypt(inside(ctx), a.request(fsm.OpSealCredential), Plaintext{Bytes: []byte(secret), Context: hashed(g.Key)})
+	sealed, err := a.secrets.Seal(ctx, hashed(g.Key), []byte(secret))
 	if err != nil {
 		return fsm.Certificate{}, 0, err
 	}
 	g.Token.AWS = true
-	return a.members.CreateSealedToken(ctx, c, g, signature, sealed.Bytes)
-}
-
-func (a *AWSCredentials) request(op fsm.Action) guard.Request {
-	return guard.Request{Caller: a.plane.Self(a.plane.State()), Op: op, Name: fsm.CredentialKey}
+	return a.members.CreateSealedToken(ctx, c, g, signature, sealed)
 }
 
 // hashed ties an encrypted secret to the hash that the administrator has signed.
-func hashed(key fsm.Fingerprint) Context { return Context{"sha256": hex.EncodeToString(key[:])} }
+func hashed(key fsm.Fingerprint) string { return hex.EncodeToString(key[:]) }
 
 // Opened returns the secret of a credential if this node has it in memory, and nil otherwise.
-func (a *AWSCredentials) Opened(id string) *AWSSecret {
+func (a *Store) Opened(id string) *Secret {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	return a.opened[id]
 }
 
 // Open returns the secret of a credential, which the HSM decrypts if it is not in memory.
-func (a *AWSCredentials) Open(ctx context.Context, credential *fsm.Certificate) (*AWSSecret, error) {
+func (a *Store) Open(ctx context.Context, credential *fsm.Certificate) (*Secret, error) {
 	if secret := a.Opened(credential.Serial); secret != nil {
 		return secret, nil
 	}
-	sealed := Ciphertext{Bytes: credential.Token.Sealed, Context: hashed(credential.Key)}
-	out, err := a.crypto.decrypt(inside(ctx), a.request(fsm.OpOpenCredential), sealed)
+	out, err := a.secrets.Open(ctx, hashed(credential.Key), credential.Token.Sealed)
 	if err != nil {
 		return nil, err
 	}
-	defer clear(out.Bytes)
-	if warrant.HashAWSSecret(string(out.Bytes)) != credential.Key { // the node that encrypted it chose another
+	defer clear(out)
+	if warrant.HashAWSSecret(string(out)) != credential.Key { // the node that encrypted it chose another
 		return nil, fmt.Errorf("%w: its stored secret is not the one that its issuer signed for", policy.ErrUnauthenticated)
 	}
-	secret := newAWSSecret(out.Bytes)
+	secret := newSecret(out)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.opened[credential.Serial] = secret
 	return secret, nil
 }
 
-// react forgets the secrets of revoked credentials, and all of them on a sealed node. It runs at least every control.LookAgain.
-func (a *AWSCredentials) react(s *fsm.State) {
+// React forgets the secrets of revoked credentials, and all of them on a sealed node. It runs at least every control.LookAgain.
+func (a *Store) React(s *fsm.State) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.opened) > 0 && a.plane.MayUse(s) != nil {
@@ -98,7 +95,7 @@ func (a *AWSCredentials) react(s *fsm.State) {
 	}
 	if at := s.Barriers().LastRestriction(); at > a.checked {
 		a.checked = at
-		maps.DeleteFunc(a.opened, func(id string, _ *AWSSecret) bool {
+		maps.DeleteFunc(a.opened, func(id string, _ *Secret) bool {
 			c := s.CertificateRecord(id)
 			return c == nil || c.RevokedAt != 0
 		})

@@ -1,4 +1,4 @@
-package vault
+package awscreds
 
 import (
 	"crypto/hmac"
@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// AWSSecret is the secret access key of an AWS credential. It verifies signatures, and cannot be read or printed.
-type AWSSecret struct {
+// Secret is the secret access key of an AWS credential. It verifies signatures, and cannot be read or printed.
+type Secret struct {
 	root   []byte                     // "AWS4" and the secret
 	latest atomic.Pointer[signingKey] // of the last good signature; deriving one takes four MACs
 }
@@ -19,19 +19,19 @@ type signingKey struct {
 	key   []byte
 }
 
-func newAWSSecret(secret []byte) *AWSSecret {
-	return &AWSSecret{root: append([]byte("AWS4"), secret...)}
+func newSecret(secret []byte) *Secret {
+	return &Secret{root: append([]byte("AWS4"), secret...)}
 }
 
 // String implements fmt.Stringer.
-func (*AWSSecret) String() string { return "[redacted]" }
+func (*Secret) String() string { return "[redacted]" }
 
 // LogValue implements slog.LogValuer.
-func (s *AWSSecret) LogValue() slog.Value { return slog.StringValue(s.String()) }
+func (s *Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // Verifies reports, in constant time, whether signature is that of stringToSign by AWS Signature Version 4.
 // The scope is DATE/REGION/SERVICE/aws4_request.
-func (s *AWSSecret) Verifies(scope string, stringToSign, signature []byte) bool {
+func (s *Secret) Verifies(scope string, stringToSign, signature []byte) bool {
 	if latest := s.latest.Load(); latest != nil && latest.scope == scope {
 		return hmac.Equal(hmacSHA256(latest.key, stringToSign), signature)
 	}

@@ -1,4 +1,4 @@
-package webauthn_test
+package factors_test
 
 import (
 	"crypto/ecdsa"
@@ -15,9 +15,9 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/identity/factors"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
-	"github.com/conclave-vault/conclave/vault/webauthn"
 )
 
 // answer is what a browser and a key say together, so that a test can change one thing. Chromium's own are tested in interop/console.
@@ -57,7 +57,7 @@ func (a answer) json() string {
 }
 
 // enrolled has given a user a key, and returns what that answers to a challenge.
-func enrolled(t testing.TB, c *vaulttest.Cluster, party webauthn.Party) (policy.Principal, answer) {
+func enrolled(t testing.TB, c *vaulttest.Cluster, party factors.Party) (policy.Principal, answer) {
 	kim := c.Client(fsm.RoleUser, "kim")
 	a := answer{vaulttest.NewKey(t), must(party.Challenge(kim)), "webauthn.create", "https://vault.example.com:8200", "example.com", 0x41, 0}
 	if _, err := party.Add(t.Context(), kim, "blue", "ample.com", a.json()); err == nil {

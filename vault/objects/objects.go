@@ -1,4 +1,6 @@
-package vault
+// Package objects stores the secrets of KMIP clients and hands them out: see fsm.Object. Each secret is encrypted under a key of its
+// own, so the guard checks and records a fetch like any other use of a key. The protocol is in transport/kmip.
+package objects
 
 import (
 	"cmp"
@@ -12,13 +14,30 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/seal"
 )
 
-// Objects stores the secrets of KMIP clients and hands them out: see fsm.Object. A ref is an object's identifier, or the name of its key.
+// Config has the parts of a node that a Store works with. Every field is needed.
+type Config struct {
+	Control *control.Plane
+	Seal    *seal.Keeper
+	Guard   *guard.Guard
+	Token   hsm.Token
+	// NewKeyID returns the ID for a new key, and Generate makes its wrapped material in this node's token.
+	NewKeyID func() fsm.KeyID
+	Generate func(ctx context.Context, b hsm.Binding, exportable bool) (fsm.Material, error)
+	// Written waits until a write is in force, and returns the key with the index of the state that it is from.
+	Written func(ctx context.Context, name fsm.KeyName, r fsm.Result) (fsm.Key, uint64, error)
+}
+
+// Store creates, finds, changes and fetches objects. A ref is an object's identifier, or the name of its key.
 //
 // Only a node that serves keys answers, even where it would need no key. A database takes "not found" for the truth, and may then
 // make a new key over its old data.
-type Objects struct{ keys *Keys }
+type Store struct{ cfg Config }
+
+// New returns the Store of a node.
+func New(cfg Config) *Store { return &Store{cfg} }
 
 // MaxLocated bounds the identifiers in one answer.
 const MaxLocated = 100_000
@@ -48,13 +67,13 @@ func (n NewObject) validate() error {
 }
 
 // Create generates or registers a secret, and returns its key once it is committed.
-func (o *Objects) Create(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewObject) (fsm.Key, uint64, error) {
-	plane := o.keys.plane
+func (o *Store) Create(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewObject) (fsm.Key, uint64, error) {
+	plane := o.cfg.Control
 	s, err := o.current(ctx, c)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	create, old := fsm.CreateObject{ID: newKeyID(), Folder: n.Folder}, fsm.Key{}
+	create, old := fsm.CreateObject{ID: o.cfg.NewKeyID(), Folder: n.Folder}, fsm.Key{}
 	if n.Replaces != "" {
 		old, _, err = o.Get(ctx, c, n.Replaces)
 		create.Folder = old.Name.Folder()
@@ -81,7 +100,7 @@ func (o *Objects) Create(ctx context.Context, c policy.Principal, id fsm.Request
 		return fsm.Key{}, 0, err
 	}
 	k, _ := plane.State().KeyByID(r.KeyID) // of a repeated request, the first one's
-	return o.keys.written(ctx, k.Name, r)
+	return o.cfg.Written(ctx, k.Name, r)
 }
 
 // homeFolder is where a caller's new objects go. It refuses to guess: a replica might not see the other folder.
@@ -98,11 +117,11 @@ func homeFolder(s *fsm.State, c policy.Principal) (string, error) {
 }
 
 // seal generates the key of a new object, and encrypts the secret with it.
-func (o *Objects) seal(ctx context.Context, c *fsm.CreateObject, n NewObject) (err error) {
+func (o *Store) seal(ctx context.Context, c *fsm.CreateObject, n NewObject) (err error) {
 	if err := n.validate(); err != nil {
 		return err
 	}
-	token, secret := o.keys.token, n.Secret
+	token, secret := o.cfg.Token, n.Secret
 	c.Object = fsm.Object{
 		Content: n.Content, LongNonce: token.Info().GCM.LongNonce, Registered: len(secret) > 0,
 		Attributes: n.Attributes, ActivateAt: n.ActivateAt, DeactivateAt: n.DeactivateAt,
@@ -117,10 +136,10 @@ func (o *Objects) seal(ctx context.Context, c *fsm.CreateObject, n NewObject) (e
 		c.Object.Digest = digest[:]
 	}
 	binding := hsm.Binding{KeyID: string(c.ID), Version: 1, Algorithm: fsm.ObjectAlgorithm}
-	if c.Material, err = o.keys.generate(ctx, binding, false); err != nil {
+	if c.Material, err = o.cfg.Generate(ctx, binding, false); err != nil {
 		return err
 	}
-	c.Object.Sealed, err = o.keys.guard.EncryptUnborn(ctx, c.ID, fsm.ObjectAlgorithm, c.Material, secret, objectAAD)
+	c.Object.Sealed, err = o.cfg.Guard.EncryptUnborn(ctx, c.ID, fsm.ObjectAlgorithm, c.Material, secret, objectAAD)
 	return err
 }
 
@@ -136,7 +155,7 @@ type Fetched struct {
 }
 
 // Fetch hands a secret out. It is a use of the object's key like any other.
-func (o *Objects) Fetch(ctx context.Context, c policy.Principal, ref string) (Fetched, error) {
+func (o *Store) Fetch(ctx context.Context, c policy.Principal, ref string) (Fetched, error) {
 	policy.Note(ctx, fsm.OpFetch)
 	k, err := o.find(ctx, c, ref)
 	if err != nil {
@@ -147,7 +166,7 @@ func (o *Objects) Fetch(ctx context.Context, c policy.Principal, ref string) (Fe
 		req.Reason = "KMIP Get of a compromised object"
 	}
 	var secret []byte
-	sel, err := o.keys.guard.Use(ctx, req, func(ctx context.Context, key guard.Key, s guard.Selected) (err error) {
+	sel, err := o.cfg.Guard.Use(ctx, req, func(ctx context.Context, key guard.Key, s guard.Selected) (err error) {
 		open := key.Decrypt
 		if s.Key.Object.LongNonce {
 			open = key.DecryptLongNonce
@@ -164,14 +183,14 @@ func (o *Objects) Fetch(ctx context.Context, c policy.Principal, ref string) (Fe
 }
 
 // find returns the key of a ref, of any kind, without checking access. It asks the leader before it says that there is none.
-func (o *Objects) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
+func (o *Store) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
 	in := func(s *fsm.State) *fsm.Key {
 		if k := s.KeyRecordByID(fsm.KeyID(ref)); k != nil {
 			return k
 		}
 		return s.KeyRecord(fsm.KeyName(ref))
 	}
-	if k := in(o.keys.plane.State()); k != nil {
+	if k := in(o.cfg.Control.State()); k != nil {
 		return k, nil
 	}
 	s, err := o.current(ctx, c)
@@ -189,45 +208,49 @@ func noObject(ref string) error {
 }
 
 // current is the leader's present state, for a caller whom it knows, if this node serves keys.
-func (o *Objects) current(ctx context.Context, c policy.Principal) (*fsm.State, error) {
-	s, err := o.keys.plane.Current(ctx)
+func (o *Store) current(ctx context.Context, c policy.Principal) (*fsm.State, error) {
+	s, err := o.cfg.Control.Current(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s, cmp.Or(policy.Identify(s, c), o.keys.seal.Ready(), o.keys.seal.MayUse(s))
+	return s, cmp.Or(policy.Identify(s, c), o.cfg.Seal.Ready(), o.cfg.Seal.MayUse(s))
 }
 
 // Get returns the key of an object, also of one that a client has destroyed.
-func (o *Objects) Get(ctx context.Context, c policy.Principal, ref string) (fsm.Key, uint64, error) {
+func (o *Store) Get(ctx context.Context, c policy.Principal, ref string) (fsm.Key, uint64, error) {
 	policy.Note(ctx, fsm.ReadKey)
 	found, err := o.find(ctx, c, ref)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	k, index, err := o.keys.plane.Key(ctx, c, found.Name)
-	if err = cmp.Or(err, o.keys.seal.Ready()); err == nil && k.Object == nil {
+	k, index, err := o.cfg.Control.Key(ctx, c, found.Name)
+	if err = cmp.Or(err, o.cfg.Seal.Ready()); err == nil && k.Object == nil {
 		return fsm.Key{}, 0, noObject(ref)
 	}
 	return k, index, err
 }
 
 // Change carries out a command for the object of a ref, and returns its key when every node has the change.
-func (o *Objects) Change(
+func (o *Store) Change(
 	ctx context.Context, c policy.Principal, id fsm.RequestID, ref string, command func(fsm.KeyName) fsm.Command,
 ) (fsm.Key, uint64, error) {
 	k, err := o.find(ctx, c, ref)
 	if err == nil { // a caller who may not see the key gets the same error as for a missing one
-		_, _, err = o.keys.plane.Key(ctx, c, k.Name)
+		_, _, err = o.cfg.Control.Key(ctx, c, k.Name)
 	}
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	return o.keys.Order(ctx, c, id, k.Name, command(k.Name))
+	r, err := o.cfg.Control.Order(ctx, c, id, command(k.Name))
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	return o.cfg.Written(ctx, k.Name, r)
 }
 
 // Now is the time by which the states of objects are told. It is never before a change that this node has applied.
-func (o *Objects) Now() fsm.Time {
-	return max(fsm.TimeOf(o.keys.plane.Now()), o.keys.plane.State().Time())
+func (o *Store) Now() fsm.Time {
+	return max(fsm.TimeOf(o.cfg.Control.Now()), o.cfg.Control.State().Time())
 }
 
 // Located is a part of the objects that a filter chooses.
@@ -239,7 +262,7 @@ type Located struct {
 
 // Locate finds objects in the caller's folders, newest first; limit 0 is all. It sees every creation that was acknowledged before.
 // A caller without a folder is refused, since an empty list would say that their keys do not exist.
-func (o *Objects) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilter, offset, limit int) (Located, error) {
+func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilter, offset, limit int) (Located, error) {
 	policy.Note(ctx, fsm.ReadKey)
 	if len(f.Attributes) > fsm.MaxAttributes {
 		return Located{}, fmt.Errorf("%w: a filter may have at most %d attributes", control.ErrInvalid, fsm.MaxAttributes)

@@ -1,4 +1,8 @@
-package vault
+// Package tang uses keys for the Tang protocol, by which Clevis unlocks disks. The protocol is in transport/tang.
+//
+// A client of Tang has no credential. The node checks its address against the key's networks, and then uses the key in its own name.
+// The guard applies the key's state, class and budget as for any caller, and the usage log has the client's address.
+package tang
 
 import (
 	"context"
@@ -15,10 +19,33 @@ import (
 	"github.com/conclave-vault/conclave/vault/tangkey"
 )
 
-// A client of Tang has no credential. The node checks its address against the key's networks, and then uses the key in its own name.
-// The guard applies the key's state, class and budget as for any caller, and the usage log has the client's address.
+// Keys uses the Tang keys of a cluster.
+type Keys struct {
+	plane *control.Plane
+	guard *guard.Guard
+}
 
-func checkTangNetworks(t *fsm.Tang) error {
+// New returns the Keys of a node.
+func New(plane *control.Plane, g *guard.Guard) *Keys { return &Keys{plane: plane, guard: g} }
+
+// Answer is the JSON for a client, with the index of the state that allowed it.
+type Answer struct {
+	Bytes []byte
+	Index uint64
+}
+
+// finish lets nothing out unless both checks of the guard passed.
+func finish(out Answer, s guard.Selected, err error) (Answer, error) {
+	if err != nil {
+		clear(out.Bytes)
+		return Answer{}, err
+	}
+	out.Index = s.Index
+	return out, nil
+}
+
+// CheckNetworks validates the networks of a new key. t is nil for a key of another kind.
+func CheckNetworks(t *fsm.Tang) error {
 	if t == nil {
 		return nil
 	}
@@ -30,12 +57,12 @@ func checkTangNetworks(t *fsm.Tang) error {
 	return nil
 }
 
-// settledTang runs find with this node's state. Before a refusal it catches up, because the key or version may be a moment old.
-func (cr *Crypto) settledTang(ctx context.Context, find func(*fsm.State) error) error {
-	if find(cr.plane.State()) == nil {
+// settled runs find with this node's state. Before a refusal it catches up, because the key or version may be a moment old.
+func (ks *Keys) settled(ctx context.Context, find func(*fsm.State) error) error {
+	if find(ks.plane.State()) == nil {
 		return nil
 	}
-	s, err := cr.plane.Current(ctx)
+	s, err := ks.plane.Current(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,8 +91,8 @@ func tangVersion(k *fsm.Key, thumbprint string) (fsm.Version, error) {
 	return 0, fmt.Errorf("%w: key %s has no version with this thumbprint", guard.ErrNotFound, k.Name)
 }
 
-func (cr *Crypto) tangRequest(op fsm.Action, name fsm.KeyName, n fsm.Version) guard.Request {
-	return guard.Request{Caller: cr.plane.Self(cr.plane.State()), Op: op, Name: name, Version: n}
+func (ks *Keys) request(op fsm.Action, name fsm.KeyName, n fsm.Version) guard.Request {
+	return guard.Request{Caller: ks.plane.Self(ks.plane.State()), Op: op, Name: name, Version: n}
 }
 
 // unattended refuses a key whose class demands an approval for each use: nobody could ask for it in a booting machine's name.
@@ -76,11 +103,11 @@ func unattended(s *fsm.State, k *fsm.Key) error {
 	return nil
 }
 
-// RecoverTang multiplies a client's point, a JWK, with the version of an exchange key that has the thumbprint. It is one use of the key.
-func (cr *Crypto) RecoverTang(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string, jwk []byte) (Output, error) {
+// Recover multiplies a client's point, a JWK, with the version of an exchange key that has the thumbprint. It is one use of the key.
+func (ks *Keys) Recover(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string, jwk []byte) (Answer, error) {
 	policy.Note(ctx, fsm.OpTangRecover)
 	var version fsm.Version
-	err := cr.settledTang(ctx, func(s *fsm.State) error {
+	err := ks.settled(ctx, func(s *fsm.State) error {
 		k, err := tangKey(s, name, from)
 		if err != nil {
 			return err
@@ -91,15 +118,15 @@ func (cr *Crypto) RecoverTang(ctx context.Context, from netip.Addr, name fsm.Key
 		return unattended(s, k)
 	})
 	if err != nil {
-		return Output{}, err
+		return Answer{}, err
 	}
 	point, err := tangkey.ParseJWK(jwk)
 	if err != nil {
-		return Output{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		return Answer{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
-	var out Output
-	request := cr.tangRequest(fsm.OpTangRecover, name, version)
-	sel, err := cr.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, s guard.Selected) error {
+	var out Answer
+	request := ks.request(fsm.OpTangRecover, name, version)
+	sel, err := ks.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, s guard.Selected) error {
 		public, err := tangkey.ParsePublicKey(s.Version.PublicKey)
 		if err != nil {
 			return err
@@ -116,13 +143,13 @@ func (cr *Crypto) RecoverTang(ctx context.Context, from netip.Addr, name fsm.Key
 	return finish(out, sel, err)
 }
 
-// AdvertiseTang returns the primary versions of a machine's two keys as a JWS, which the primary signing version has signed.
+// Advertise returns the primary versions of a machine's two keys as a JWS, which the primary signing version has signed.
 // If a thumbprint names an earlier signing version, that one is listed and signs too: Clevis accepts a pinned key only so.
-func (cr *Crypto) AdvertiseTang(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string) (Output, error) {
+func (ks *Keys) Advertise(ctx context.Context, from netip.Addr, name fsm.KeyName, thumbprint string) (Answer, error) {
 	policy.Note(ctx, fsm.OpTangAdvertise)
 	var signer *fsm.Key
 	var asked fsm.Version
-	err := cr.settledTang(ctx, func(s *fsm.State) error {
+	err := ks.settled(ctx, func(s *fsm.State) error {
 		exchange, err := tangKey(s, name, from)
 		if err != nil {
 			return err
@@ -138,41 +165,41 @@ func (cr *Crypto) AdvertiseTang(ctx context.Context, from netip.Addr, name fsm.K
 		return unattended(s, exchange)
 	})
 	if err != nil {
-		return Output{}, err
+		return Answer{}, err
 	}
-	exchange, err := cr.guard.Inspect(ctx, cr.tangRequest(fsm.OpTangRecover, name, 0))
+	exchange, err := ks.guard.Inspect(ctx, ks.request(fsm.OpTangRecover, name, 0))
 	if err != nil {
-		return Output{}, err
+		return Answer{}, err
 	}
 	if state := exchange.Version.State; state != fsm.StateActive { // it still unlocks, but nothing new may be bound to it
-		return Output{}, fmt.Errorf("%w: key %s is %s; rotate it before you bind a volume", guard.ErrKeyState, name, state)
+		return Answer{}, fmt.Errorf("%w: key %s is %s; rotate it before you bind a volume", guard.ErrKeyState, name, state)
 	}
 	signers := []fsm.KeyVersion{signer.PrimaryVersion()}
 	if earlier, found := signer.Version(asked); found && asked != signer.Primary {
 		signers = append(signers, earlier)
 	}
-	return cr.signTang(ctx, *exchange.Version, signer.Name, signers)
+	return ks.sign(ctx, *exchange.Version, signer.Name, signers)
 }
 
-// signTang makes the advertisement of an exchange key and of some versions of the signing key, each of which signs it.
-func (cr *Crypto) signTang(ctx context.Context, exchange fsm.KeyVersion, signer fsm.KeyName, signers []fsm.KeyVersion) (Output, error) {
+// sign makes the advertisement of an exchange key and of some versions of the signing key, each of which signs it.
+func (ks *Keys) sign(ctx context.Context, exchange fsm.KeyVersion, signer fsm.KeyName, signers []fsm.KeyVersion) (Answer, error) {
 	var public []tangkey.Point
 	for _, v := range append([]fsm.KeyVersion{exchange}, signers...) {
 		point, err := tangkey.ParsePublicKey(v.PublicKey)
 		if err != nil { // only a destroyed version has none
-			return Output{}, fmt.Errorf("%w: %s version %d is %s", guard.ErrKeyState, signer, v.Version, v.State)
+			return Answer{}, fmt.Errorf("%w: %s version %d is %s", guard.ErrKeyState, signer, v.Version, v.State)
 		}
 		public = append(public, point)
 	}
 	advertisement, err := tangkey.Advertise(public[0], public[1:])
 	if err != nil {
-		return Output{}, err
+		return Answer{}, err
 	}
 	var signed guard.Selected
 	for _, v := range signers {
 		var der []byte
-		request := cr.tangRequest(fsm.OpTangAdvertise, signer, v.Version)
-		signed, err = cr.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, _ guard.Selected) (err error) {
+		request := ks.request(fsm.OpTangAdvertise, signer, v.Version)
+		signed, err = ks.guard.Use(ctx, request, func(ctx context.Context, k guard.Key, _ guard.Selected) (err error) {
 			der, err = k.Sign(ctx, hsm.SignInput{Message: advertisement.Message()})
 			return err
 		})
@@ -180,9 +207,9 @@ func (cr *Crypto) signTang(ctx context.Context, exchange fsm.KeyVersion, signer 
 			err = advertisement.Add(der)
 		}
 		if err != nil {
-			return Output{}, err
+			return Answer{}, err
 		}
 	}
 	body, err := advertisement.JSON()
-	return finish(Output{Bytes: body}, signed, err)
+	return finish(Answer{Bytes: body}, signed, err)
 }

@@ -1,4 +1,4 @@
-package webauthn
+package factors
 
 import (
 	"encoding/binary"

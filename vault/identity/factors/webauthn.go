@@ -1,8 +1,4 @@
-// Package webauthn checks security keys, as the relying party of W3C Web Authentication Level 3. They are second factors: a touch is demanded, and no PIN.
-//
-// It keeps nothing. A challenge carries its time and a MAC by a secret of the members, so any node checks what another has made, sealed or not. That an answer counts
-// once is the state machine's rule (fsm.VerifySecurityKey). No attestation is asked for: the cluster does not know who made a key.
-package webauthn
+package factors
 
 import (
 	"cmp"

@@ -1,0 +1,70 @@
+package vault
+
+import (
+	"context"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/guard"
+)
+
+// secretKind says how one kind of the cluster's own secrets is encrypted.
+type secretKind struct {
+	name       fsm.KeyName
+	seal, open fsm.Action
+	// label names the purpose in the ciphertext's context, so that kinds which share a key cannot be opened as each other.
+	// Stored ciphertexts depend on it.
+	label string
+}
+
+var (
+	totpSecrets     = secretKind{fsm.FactorKey, fsm.OpSealFactor, fsm.OpOpenFactor, "holder"}
+	providerSecrets = secretKind{fsm.FactorKey, fsm.OpSealFactor, fsm.OpOpenFactor, "provider"}
+	awsSecrets      = secretKind{fsm.CredentialKey, fsm.OpSealCredential, fsm.OpOpenCredential, "sha256"}
+)
+
+// ownSecrets implements identity.Secrets. The node uses the key in its own name, through the guard.
+type ownSecrets struct {
+	kind   secretKind
+	keys   *Keys
+	crypto *Crypto
+}
+
+// Seal implements identity.Secrets.
+func (o ownSecrets) Seal(ctx context.Context, purpose string, secret []byte) ([]byte, error) {
+	if err := o.keys.makeOwn(ctx, o.kind.name); err != nil {
+		return nil, err
+	}
+	sealed, err := o.crypto.encrypt(inside(ctx), o.request(o.kind.seal), Plaintext{Bytes: secret, Context: Context{o.kind.label: purpose}})
+	return sealed.Bytes, err
+}
+
+// Open implements identity.Secrets.
+func (o ownSecrets) Open(ctx context.Context, purpose string, sealed []byte) ([]byte, error) {
+	secret, err := o.crypto.decrypt(inside(ctx), o.request(o.kind.open), Ciphertext{Bytes: sealed, Context: Context{o.kind.label: purpose}})
+	return secret.Bytes, err
+}
+
+func (o ownSecrets) request(op fsm.Action) guard.Request {
+	return guard.Request{Caller: o.keys.plane.Self(o.keys.plane.State()), Op: op, Name: o.kind.name}
+}
+
+// inside is for a result that stays in the node: the caller's connection is not its way out.
+func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
+
+// makeOwn makes one of the cluster's own AES keys when it is first needed.
+func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
+	if ks.plane.State().KeyRecord(name) != nil {
+		return nil
+	}
+	id := newKeyID()
+	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
+	if err != nil {
+		return err
+	}
+	r, err := ks.plane.Report(ctx, NewKey{Name: name, Algorithm: hsm.AES256GCM}.command(id, m))
+	if r.Code == fsm.CodeExists { // another node was faster
+		return nil
+	}
+	return err
+}
