@@ -52,7 +52,7 @@ part console "the console works in Chromium" slice=21 \
   covers="transport/console/ vault/identity/factors/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
-  covers="vault/oidc/ cmd/internal/login/ cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
+  covers="vault/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
 part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" slice=19 \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
   install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/ops/renew"
@@ -73,7 +73,7 @@ part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through c
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" slice=25 \
   package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-code sign-deb" tools="cosign" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
-  covers="$p11 $transit cmd/internal/pgp/ cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
+  covers="$p11 $transit cmd/internal/commands/keys/openpgp cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
   package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
   install="jq $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"

@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/login"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -119,7 +118,10 @@ func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, pro
 	if err != nil {
 		return "", err
 	}
-	flow := login.Flow{Issuer: p.GetIssuer(), ClientID: p.GetClientId(), Scopes: p.GetScopes(), Nonce: oidc.Nonce(secret), Fresh: f.factor, ACR: p.GetFactorAcr(), Port: f.port, Say: e.Say}
+	flow := loginFlow{
+		Issuer: p.GetIssuer(), ClientID: p.GetClientId(), Scopes: p.GetScopes(), Nonce: oidc.Nonce(secret),
+		Fresh: f.factor, ACR: p.GetFactorAcr(), Port: f.port, Say: e.Say,
+	}
 	if flow.Client, err = oidc.HTTPClient(p.GetCertificates()); err != nil {
 		return "", err
 	}
@@ -132,7 +134,7 @@ func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, pro
 	flow.Redirect, flow.Browser = p.GetRedirectUri(), f.browser
 	flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
 	token, err := flow.Token(ctx)
-	if errors.Is(err, login.ErrAway) {
+	if errors.Is(err, errAway) {
 		err = kind.New(kind.Unavailable, err.Error(), map[string]string{kind.MetaTry: "again later, or with a certificate"})
 	}
 	return token, err

@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
-	"github.com/conclave-vault/conclave/cmd/internal/login"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/oidc"
@@ -51,7 +50,7 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 		},
 	}
 	s := c.Flags()
-	s.StringVar(&f.preset, "preset", "", "settings for a `product`: "+strings.Join(login.Presets(), ", "))
+	s.StringVar(&f.preset, "preset", "", "settings for a `product`: "+strings.Join(presetNames(), ", "))
 	s.StringVar(&p.Issuer, "issuer", "", "the issuer's https `URL`, as it appears in the iss claim; required unless the preset has one")
 	s.StringVar(&p.Audience, "audience", "",
 		"audience that tokens must have; for interactive logins, Conclave's `client` ID at the provider")
@@ -77,7 +76,7 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 	c.MarkFlagsOneRequired("issuer", "preset")
 	c.MarkFlagsMutuallyExclusive("jwks-file", "jwks-url")
 	c.MarkFlagsMutuallyExclusive("jwks-file", "discovery-token-file")
-	_ = c.RegisterFlagCompletionFunc("preset", cobra.FixedCompletions(login.Presets(), cobra.ShellCompDirectiveNoFileComp)) // the flag exists
+	_ = c.RegisterFlagCompletionFunc("preset", cobra.FixedCompletions(presetNames(), cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return c
 }
 
@@ -114,7 +113,7 @@ func (f providerFlags) fill(e *cli.Env, a *vaultpb.ForeignAuthority, given func(
 		return err
 	}
 	if given("preset") {
-		if err := login.ApplyPreset(f.preset, a, given); err != nil {
+		if err := applyPreset(f.preset, a, given); err != nil {
 			return cli.BadArgument(err.Error(), "conclave help providers")
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/pgp"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -44,7 +43,7 @@ func pgpCommand(e *cli.Env) *cobra.Command {
 func pgpKey(e *cli.Env) *cobra.Command {
 	var userID string
 	c := pgpSigning(e, "key", "Create the OpenPGP public key for verifiers; this uses one signature",
-		func(_ *cobra.Command, k pgp.Key) ([]byte, error) {
+		func(_ *cobra.Command, k openPGPKey) ([]byte, error) {
 			if userID == "" || len(userID) > maxUserID || !utf8.ValidString(userID) || strings.ContainsFunc(userID, unicode.IsControl) {
 				return nil, cli.BadArgument(fmt.Sprintf("--user-id must be one line of 1 to %d bytes", maxUserID),
 					"--user-id 'Example releases <release@example.com>'")
@@ -62,7 +61,7 @@ func pgpSign(e *cli.Env) *cobra.Command {
 	var clearText bool
 	var seconds uint32
 	c := pgpSigning(e, "sign", "Create a detached signature of a file, or clearsign a text", func(
-		cmd *cobra.Command, k pgp.Key,
+		cmd *cobra.Command, k openPGPKey,
 	) ([]byte, error) {
 		out, _ := cmd.Flags().GetString("out")
 		if err := cli.SpareInput(e, in, out, "signature", ".asc"); err != nil {
@@ -101,7 +100,7 @@ func pgpSign(e *cli.Env) *cobra.Command {
 }
 
 // pgpSigning is a command that makes one signature with a version of a key, and writes what form makes of it.
-func pgpSigning(e *cli.Env, use, short string, form func(*cobra.Command, pgp.Key) ([]byte, error)) *cobra.Command {
+func pgpSigning(e *cli.Env, use, short string, form func(*cobra.Command, openPGPKey) ([]byte, error)) *cobra.Command {
 	var out string
 	var version uint32
 	var dryRun bool
@@ -124,9 +123,9 @@ func pgpSigning(e *cli.Env, use, short string, form func(*cobra.Command, pgp.Key
 		switch {
 		case errors.Is(err, errDryRun):
 			return e.PrintText(o, digest+"\n")
-		case errors.Is(err, pgp.ErrEarly):
+		case errors.Is(err, errEarly):
 			return cli.BadArgument(err.Error(), "a later --time")
-		case errors.Is(err, pgp.ErrNoText):
+		case errors.Is(err, errNoText):
 			return cli.BadArgument(err.Error(), "leave out --clear")
 		case err != nil:
 			return cli.Interrupted(err)
@@ -145,29 +144,29 @@ func pgpSigning(e *cli.Env, use, short string, form func(*cobra.Command, pgp.Key
 }
 
 // pgpKeyOf reads the public half of the version that req names, and pins req to it.
-func pgpKeyOf(cmd *cobra.Command, c *client.Client, req *vaultpb.SignRequest) (pgp.Key, error) {
+func pgpKeyOf(cmd *cobra.Command, c *client.Client, req *vaultpb.SignRequest) (openPGPKey, error) {
 	reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: req.GetName()})
 	if err != nil {
-		return pgp.Key{}, err
+		return openPGPKey{}, err
 	}
 	key := reply.GetKey()
 	if a := key.GetAlgorithm(); !strings.HasPrefix(a, "rsa-") || strings.HasSuffix(a, "-oaep") {
-		return pgp.Key{},
+		return openPGPKey{},
 			cli.BadArgument(fmt.Sprintf("key %s is for %s, but Conclave needs an RSA key for OpenPGP signatures", key.GetName(), a),
 				"conclave key create NAME --algorithm rsa-3072")
 	}
 	req.Version = cmp.Or(req.GetVersion(), key.GetPrimaryVersion())
 	half, err := c.GetPublicKey(cmd.Context(), &vaultpb.GetPublicKeyRequest{Name: req.GetName(), Version: req.GetVersion()})
 	if err != nil {
-		return pgp.Key{}, err
+		return openPGPKey{}, err
 	}
 	der, _ := cli.PublicKeyOf([]byte(half.GetPem()))
 	parsed, _ := x509.ParsePKIXPublicKey(der)
 	public, isRSA := parsed.(*rsa.PublicKey)
 	i := slices.IndexFunc(key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetVersion() == req.GetVersion() })
 	if !isRSA || i < 0 {
-		return pgp.Key{},
+		return openPGPKey{},
 			kind.New(kind.Internal, fmt.Sprintf("the node returned no RSA key for version %d of %s", req.GetVersion(), key.GetName()), nil)
 	}
-	return pgp.Key{Public: public, Created: key.GetVersions()[i].GetCreatedAt().AsTime()}, nil
+	return openPGPKey{Public: public, Created: key.GetVersions()[i].GetCreatedAt().AsTime()}, nil
 }

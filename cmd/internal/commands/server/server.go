@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
-	"github.com/conclave-vault/conclave/cmd/internal/heap"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 )
 
@@ -47,7 +46,7 @@ func Command(version string) *cobra.Command {
 			defer out.flush()
 			log := newLogger(cfg.Log, out)
 			defer outliveTerminal(log)()
-			heap.Pace()
+			paceHeap()
 			if err := harden.Process(); err != nil {
 				log.Warn("the memory of this process is less protected than it should be", "err", err)
 			}

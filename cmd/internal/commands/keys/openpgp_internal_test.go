@@ -1,4 +1,4 @@
-package pgp_test
+package keys
 
 import (
 	"bytes"
@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/ProtonMail/go-crypto/openpgp/armor"
-
-	"github.com/conclave-vault/conclave/cmd/internal/pgp"
 )
 
 // text ends in the longest line that is signed in clear.
@@ -23,21 +21,21 @@ var text = "Origin: Example\n- a dash\n-----BEGIN PGP SIGNATURE-----\nSuite: sta
 
 var created = time.Unix(1_700_000_000, 5e8)
 
-func newKey(t *testing.T, bits int) pgp.Key {
+func newKey(t *testing.T, bits int) openPGPKey {
 	t.Helper()
 	private, err := rsa.GenerateKey(rand.Reader, bits)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return pgp.Key{Public: &private.PublicKey, Created: created, Sign: func(digest []byte) ([]byte, error) {
+	return openPGPKey{Public: &private.PublicKey, Created: created, Sign: func(digest []byte) ([]byte, error) {
 		return rsa.SignPKCS1v15(nil, private, crypto.SHA256, digest)
 	}}
 }
 
-var forms = map[string]func(pgp.Key, time.Time) ([]byte, error){
-	"key":      func(k pgp.Key, _ time.Time) ([]byte, error) { return k.Export("Example <release@example.com>") },
-	"detached": func(k pgp.Key, at time.Time) ([]byte, error) { return k.Detached(strings.NewReader(text), at) },
-	"clear":    func(k pgp.Key, at time.Time) ([]byte, error) { return k.Clear([]byte(text), at) },
+var forms = map[string]func(openPGPKey, time.Time) ([]byte, error){
+	"key":      func(k openPGPKey, _ time.Time) ([]byte, error) { return k.Export("Example <release@example.com>") },
+	"detached": func(k openPGPKey, at time.Time) ([]byte, error) { return k.Detached(strings.NewReader(text), at) },
+	"clear":    func(k openPGPKey, at time.Time) ([]byte, error) { return k.Clear([]byte(text), at) },
 }
 
 // TestGpgvAccepts signatures of three lengths, so with every padding of base64. Each is the same when it is made again.
@@ -79,7 +77,7 @@ func TestWhatGpgvMisreadsIsNotSignedInClear(t *testing.T) {
 	k := newKey(t, 2048)
 	k.Sign = func([]byte) ([]byte, error) { return nil, errors.New("it was asked to sign") }
 	for _, bad := range []string{"a\x00 \n", "a\nb\x00", strings.Repeat("-", 19997) + "\n", "a\n" + strings.Repeat("x", 30000)} {
-		if _, err := k.Clear([]byte(bad), created); !errors.Is(err, pgp.ErrNoText) {
+		if _, err := k.Clear([]byte(bad), created); !errors.Is(err, errNoText) {
 			t.Errorf("%.10q: %v", bad, err)
 		}
 	}
@@ -88,7 +86,7 @@ func TestWhatGpgvMisreadsIsNotSignedInClear(t *testing.T) {
 func TestNothingComesOfAFailure(t *testing.T) {
 	k, refused := newKey(t, 2048), errors.New("refused")
 	for name, form := range forms {
-		if _, err := form(k, created.Add(-time.Second)); name != "key" && !errors.Is(err, pgp.ErrEarly) {
+		if _, err := form(k, created.Add(-time.Second)); name != "key" && !errors.Is(err, errEarly) {
 			t.Errorf("%s, before the key: %v", name, err)
 		}
 		k := k

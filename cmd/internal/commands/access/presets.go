@@ -1,4 +1,4 @@
-package login
+package access
 
 import (
 	"cmp"
@@ -64,20 +64,20 @@ var presets = []preset{
 	},
 }
 
-// Presets lists the names that ApplyPreset accepts.
-func Presets() (names []string) {
+// presetNames lists the names that applyPreset accepts.
+func presetNames() (names []string) {
 	for _, p := range presets {
 		names = append(names, p.name)
 	}
 	return names
 }
 
-// ApplyPreset fills in the settings of a provider that the administrator has left out. given reports whether a flag was passed, so
+// applyPreset fills in the settings of a provider that the administrator has left out. given reports whether a flag was passed, so
 // that an empty one turns a preset's value off.
-func ApplyPreset(name string, a *vaultpb.ForeignAuthority, given func(flag string) bool) error {
+func applyPreset(name string, a *vaultpb.ForeignAuthority, given func(flag string) bool) error {
 	i := slices.IndexFunc(presets, func(p preset) bool { return p.name == name })
 	if i < 0 {
-		return fmt.Errorf("there is no preset %.40q; the presets are %s", name, strings.Join(Presets(), ", "))
+		return fmt.Errorf("there is no preset %.40q; the presets are %s", name, strings.Join(presetNames(), ", "))
 	}
 	preset, p := presets[i], a.GetProvider()
 	if p.Issuer = cmp.Or(p.GetIssuer(), preset.issuer); p.GetIssuer() == "" {

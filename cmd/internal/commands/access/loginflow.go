@@ -1,7 +1,4 @@
-// Package login gets an ID token from a provider of OpenID Connect, for the person at the terminal: by the device flow (RFC 8628), or by a browser on this
-// machine (RFC 8252, with PKCE). It knows nothing of the cluster, which verifies the token itself.
-// It also has the presets: the settings that fit well-known providers.
-package login
+package access
 
 import (
 	"cmp"
@@ -25,11 +22,14 @@ import (
 // patience is how long a person has to log in.
 const patience = 10 * time.Minute
 
-// ErrAway is the error of a provider that cannot be asked.
-var ErrAway = errors.New("the provider does not answer")
+// errAway is the error of a provider that cannot be asked.
+var errAway = errors.New("the provider does not answer")
 
-// Flow is one login.
-type Flow struct {
+// loginFlow is one login.
+//
+// It gets an ID token for the person at the terminal: by the device flow (RFC 8628), or by a browser on this machine (RFC 8252, with
+// PKCE). It knows nothing of the cluster, which verifies the token itself.
+type loginFlow struct {
 	Issuer, ClientID string
 	Scopes           []string
 	Client           *http.Client
@@ -48,12 +48,12 @@ type Flow struct {
 }
 
 // Token runs the flow, and returns the ID token.
-func (f Flow) Token(ctx context.Context) (string, error) {
+func (f loginFlow) Token(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(oidc.ClientContext(ctx, f.Client), patience)
 	defer cancel()
 	provider, err := oidc.NewProvider(ctx, f.Issuer)
 	if err != nil {
-		return "", fmt.Errorf("%w: %s: %w", ErrAway, f.Issuer, err)
+		return "", fmt.Errorf("%w: %s: %w", errAway, f.Issuer, err)
 	}
 	config := &oauth2.Config{ClientID: f.ClientID, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, f.Scopes...)}
 	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a secret is added by the cluster, behind Client
@@ -95,7 +95,7 @@ func refusal(err error) (code, description string) {
 	return said.Code, said.Description
 }
 
-func (f Flow) byDevice(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
+func (f loginFlow) byDevice(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
 	asked, err := config.DeviceAuth(ctx, options...)
 	if code, _ := refusal(err); vaultoidc.RefusesClient(code) && f.Redirect != "" {
 		f.Say("The provider refuses the device flow (%s), so the login needs a browser.", code)
@@ -108,7 +108,7 @@ func (f Flow) byDevice(ctx context.Context, config *oauth2.Config, options []oau
 	return config.DeviceAccessToken(ctx, asked)
 }
 
-func (f Flow) byBrowser(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
+func (f loginFlow) byBrowser(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
 	redirect, err := vaultoidc.ParseRedirect(cmp.Or(f.Redirect, "http://127.0.0.1/callback"))
 	if err != nil {
 		return nil, err

@@ -1,7 +1,4 @@
-// Package pgp makes OpenPGP keys and signatures (RFC 4880) with an RSA key whose private half is elsewhere. It neither reads nor verifies any: gpgv does.
-//
-// The digest that is signed depends on the arguments alone: no clock, no salt. So an approver can compute it from his own copy of a file. All results are armored.
-package pgp
+package keys
 
 import (
 	"bytes"
@@ -20,17 +17,20 @@ import (
 
 const signatureBlock = "PGP SIGNATURE"
 
-// ErrEarly: verifiers refuse a signature that is older than its key.
-var ErrEarly = errors.New("the signature would be older than its key")
+// errEarly: verifiers refuse a signature that is older than its key.
+var errEarly = errors.New("the signature would be older than its key")
 
-// ErrNoText: gpgv would not verify this as a text in clear.
-var ErrNoText = errors.New("the input cannot be clearsigned")
+// errNoText: gpgv would not verify this as a text in clear.
+var errNoText = errors.New("the input cannot be clearsigned")
 
 // maxLine is the longest line, in bytes, that gpg signs in clear. gpgv cuts what is a little longer, and then checks a part of the line or nothing.
 const maxLine = 19995
 
-// Key is an OpenPGP key of version 4, the newest that gpgv 2.2 reads.
-type Key struct {
+// openPGPKey is an OpenPGP key of version 4, the newest that gpgv 2.2 reads.
+//
+// It makes OpenPGP keys and signatures (RFC 4880), all armored. It neither reads nor verifies any: gpgv does. The digest that is signed
+// depends on the arguments alone, without a clock or salt, so an approver can compute it from their own copy of a file.
+type openPGPKey struct {
 	Public *rsa.PublicKey
 	// Created is part of the fingerprint, so it must be the same each time.
 	Created time.Time
@@ -39,14 +39,14 @@ type Key struct {
 }
 
 // Fingerprint is as gpg prints it, without blanks.
-func (k Key) Fingerprint() string {
+func (k openPGPKey) Fingerprint() string {
 	return fmt.Sprintf("%X", packet.NewRSAPublicKey(k.Created, k.Public).Fingerprint)
 }
 
 // Export returns the public key with a user ID. It only signs, and does not expire.
-func (k Key) Export(userID string) ([]byte, error) {
+func (k openPGPKey) Export(userID string) ([]byte, error) {
 	return k.armored("PGP PUBLIC KEY BLOCK", k.Created, func(w io.Writer, key *packet.PrivateKey, cfg *packet.Config) error {
-		self := signature(packet.SigTypePositiveCert, key, cfg)
+		self := pgpSignature(packet.SigTypePositiveCert, key, cfg)
 		self.FlagsValid, self.FlagCertify, self.FlagSign = true, true, true
 		if err := self.SignUserId(userID, &key.PublicKey, key, cfg); err != nil {
 			return err
@@ -56,9 +56,9 @@ func (k Key) Export(userID string) ([]byte, error) {
 }
 
 // Detached returns a signature of a message of any size.
-func (k Key) Detached(message io.Reader, at time.Time) ([]byte, error) {
+func (k openPGPKey) Detached(message io.Reader, at time.Time) ([]byte, error) {
 	return k.armored(signatureBlock, at, func(w io.Writer, key *packet.PrivateKey, cfg *packet.Config) error {
-		s, hash := signature(packet.SigTypeBinary, key, cfg), cfg.Hash().New()
+		s, hash := pgpSignature(packet.SigTypeBinary, key, cfg), cfg.Hash().New()
 		if _, err := io.Copy(hash, message); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (k Key) Detached(message io.Reader, at time.Time) ([]byte, error) {
 }
 
 // Clear returns a text with its signature below it.
-func (k Key) Clear(text []byte, at time.Time) ([]byte, error) {
+func (k openPGPKey) Clear(text []byte, at time.Time) ([]byte, error) {
 	if err := checkText(text); err != nil {
 		return nil, err
 	}
@@ -105,29 +105,29 @@ func checkText(text []byte) error {
 	for line := range bytes.Lines(text) {
 		switch number++; {
 		case bytes.IndexByte(line, 0) >= 0:
-			return fmt.Errorf("%w: line %d has a NUL byte", ErrNoText, number)
+			return fmt.Errorf("%w: line %d has a NUL byte", errNoText, number)
 		case len(line) > maxLine:
-			return fmt.Errorf("%w: line %d is longer than %d bytes", ErrNoText, number, maxLine)
+			return fmt.Errorf("%w: line %d is longer than %d bytes", errNoText, number, maxLine)
 		}
 	}
 	return nil
 }
 
-func signature(of packet.SignatureType, key *packet.PrivateKey, cfg *packet.Config) *packet.Signature {
+func pgpSignature(of packet.SignatureType, key *packet.PrivateKey, cfg *packet.Config) *packet.Signature {
 	return &packet.Signature{Version: key.Version, SigType: of, PubKeyAlgo: key.PubKeyAlgo, Hash: cfg.Hash(), CreationTime: cfg.Now(), IssuerKeyId: &key.KeyId}
 }
 
 // armored returns the packets that write makes with the key.
-func (k Key) armored(block string, at time.Time, write func(io.Writer, *packet.PrivateKey, *packet.Config) error) ([]byte, error) {
+func (k openPGPKey) armored(block string, at time.Time, write func(io.Writer, *packet.PrivateKey, *packet.Config) error) ([]byte, error) {
 	if at.Unix() < k.Created.Unix() {
-		return nil, fmt.Errorf("%w, which was made at %d", ErrEarly, k.Created.Unix())
+		return nil, fmt.Errorf("%w, which was made at %d", errEarly, k.Created.Unix())
 	}
 	var out bytes.Buffer
 	w, err := armor.Encode(&out, block, nil)
 	if err != nil {
 		return nil, err
 	}
-	s := &signer{key: k}
+	s := &pgpSigner{key: k}
 	err = write(w, &packet.PrivateKey{PublicKey: *packet.NewRSAPublicKey(k.Created, k.Public), PrivateKey: s},
 		&packet.Config{DefaultHash: crypto.SHA256, Time: func() time.Time { return at }, NonDeterministicSignaturesViaNotation: new(false)})
 	if err := cmp.Or(s.err, err, w.Close()); err != nil {
@@ -136,17 +136,17 @@ func (k Key) armored(block string, at time.Time, write func(io.Writer, *packet.P
 	return append(out.Bytes(), '\n'), nil
 }
 
-// signer keeps its error, because the library drops that of an RSA key.
-type signer struct {
-	key Key
+// pgpSigner keeps its error, because the library drops that of an RSA key.
+type pgpSigner struct {
+	key openPGPKey
 	err error
 }
 
 // Public implements crypto.Signer.
-func (s *signer) Public() crypto.PublicKey { return s.key.Public }
+func (s *pgpSigner) Public() crypto.PublicKey { return s.key.Public }
 
 // Sign implements crypto.Signer.
-func (s *signer) Sign(_ io.Reader, digest []byte, _ crypto.SignerOpts) (signature []byte, _ error) {
+func (s *pgpSigner) Sign(_ io.Reader, digest []byte, _ crypto.SignerOpts) (signature []byte, _ error) {
 	if signature, s.err = s.key.Sign(digest); s.err == nil && rsa.VerifyPKCS1v15(s.key.Public, crypto.SHA256, digest, signature) != nil {
 		s.err = errors.New("the signature does not match the public key")
 	}

@@ -1,16 +1,15 @@
-package login_test
+package access
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/login"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 func apply(preset string, p *vaultpb.Provider, given ...string) error {
-	return login.ApplyPreset(preset, &vaultpb.ForeignAuthority{Provider: p}, func(flag string) bool { return slices.Contains(given, flag) })
+	return applyPreset(preset, &vaultpb.ForeignAuthority{Provider: p}, func(flag string) bool { return slices.Contains(given, flag) })
 }
 
 func TestAPresetNamesWhatIsMissing(t *testing.T) {

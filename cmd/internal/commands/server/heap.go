@@ -1,0 +1,35 @@
+package server
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+const (
+	// leastGoal is the size to which a small heap may grow, in bytes.
+	leastGoal = 96 << 20
+	// A large heap may grow by leastPercent. Collecting sooner would take more of the processor than key operations do.
+	leastPercent, mostPercent = 25, 400
+)
+
+// paceHeap adjusts the garbage collector after each collection, for the life of the process. It does nothing if GOGC is set.
+// By default Go lets a heap double between collections. That makes a node with few keys collect all the time, and one with many keys
+// take twice the memory that they need.
+func paceHeap() {
+	if os.Getenv("GOGC") == "" {
+		adjustHeap(struct{}{})
+	}
+}
+
+func adjustHeap(struct{}) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	debug.SetGCPercent(heapPercent(live[0].Value.Uint64()))
+	runtime.AddCleanup(new(*byte), adjustHeap, struct{}{}) // the next collection frees it
+}
+
+func heapPercent(live uint64) int {
+	return int(min(max(100*leastGoal/max(live, 1), 100+leastPercent), 100+mostPercent)) - 100
+}
