@@ -8,9 +8,9 @@
 # What several rows share.
 issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
-kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/ops/kmip'
-aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/identity/awscreds/ vault/ownsecrets cmd/internal/commands/ops/aws'
-p11='transport/p11/ cmd/internal/commands/ops/p11'
+kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/integrations/kmip'
+aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/identity/awscreds/ vault/ownsecrets cmd/internal/commands/credentials/aws'
+p11='transport/p11/ cmd/internal/commands/integrations/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
 sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libnss_wrapper.so'
@@ -55,7 +55,7 @@ part glewlwyd "people log in through Glewlwyd with a client secret, and each pre
   covers="vault/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
 part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" slice=19 \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
-  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/ops/renew"
+  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/credentials/renew"
 part jwt "go-oidc verifies the tokens that a cluster issues" slice=19 \
   package=interop/issuers tests="TestThePageOnJWTs" pages="jwt" covers="$issuer transport/publish/"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" slice=19 \
@@ -63,7 +63,7 @@ part ssh "OpenSSH accepts the certificates and the revocation list of a CA" slic
   install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
 part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" slice=22 \
   package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
-  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/commands/ops/kms Dockerfile scripts/image.sh"
+  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/commands/integrations/kms Dockerfile scripts/image.sh"
 part helm "Helm installs the chart, and its pods form a cluster" slice=23 \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
   pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
@@ -94,7 +94,7 @@ part aws-cosign "cosign signs through the AWS KMS API" slice=25 \
   package=interop/aws tests="TestCosign" pages="aws-kms" tools="cosign" install="iproute2:ip" covers="$aws"
 part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" slice=24 \
   package=interop/tang pages="tang" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
-  covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/ops/tang"
+  covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/integrations/tang"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" slice=27 \
   package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
   pages="vault-api move-from-vault" install="jq" covers="$transit vault/oidc/"

@@ -27,7 +27,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/ops"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -214,7 +214,7 @@ func caIssue(e *cli.Env) *cobra.Command {
 		g, ctx := errgroup.WithContext(cmd.Context())
 		cmd.SetContext(ctx)
 		g.Go(func() error { return h.keep(ctx, e, c) })
-		ops.KeepRenewing(e, cmd, c)
+		credentials.KeepRenewing(e, cmd, c)
 		return g.Wait()
 	})
 	c.Long = "The private key is written to PREFIX.key and never leaves this machine. If that file exists, its key is reused. The " +
@@ -241,7 +241,8 @@ func renewTokenOnce(ctx context.Context, e *cli.Env, c *client.Client) {
 	if cfg, err := e.Config(); err != nil || cfg.APIToken == "" || e.Session {
 		return
 	}
-	if _, err := ops.RenewToken(ctx, e, c); err != nil && ctx.Err() == nil && kind.Of(err) != kind.Unauthenticated { // the next call says that
+	_, err := credentials.RenewToken(ctx, e, c)
+	if err != nil && ctx.Err() == nil && kind.Of(err) != kind.Unauthenticated { // the next call says that
 		e.Say("warning: the token is not renewed: %v", err)
 	}
 }
@@ -380,7 +381,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	case had.GetWarning() != "": // an authority above it is revoked or compromised
 		return nil, nil
 	}
-	if len(shown) > 1 && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(ops.CertificatePEM(shown[1].Raw))) {
+	if len(shown) > 1 && had.GetChain() != "" && !strings.Contains(had.GetChain(), string(credentials.CertificatePEM(shown[1].Raw))) {
 		return nil, nil // the authority has another certificate now, and this one may be revoked
 	}
 	otherNames := len(h.order.GetNames()) > 0 && !maps.Equal(nameValues(h.order.GetNames()), nameValues(had.GetIssued().GetNames()))

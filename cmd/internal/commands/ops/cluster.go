@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -269,7 +270,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 			if !req.GetKeepTokens() {
 				e.Say(tokensEnd)
 			}
-			offerAWSRevocation(cmd.Context(), e, c, name)
+			credentials.OfferAWSRevocation(cmd.Context(), e, c, name)
 		}
 		if err != nil {
 			return err

@@ -9,10 +9,7 @@ import (
 // Commands returns the top-level commands of this group.
 func Commands(e *cli.Env) []*cobra.Command {
 	return []*cobra.Command{
-		statusCommand(e), alertsCommand(e), sealCommand(e), nodeCommand(e), pkiCommand(e),
-		tokenCommand(e), agentCommand(e), consoleCommand(e), p11Command(e), levelCommand(e),
-		clockCommand(e), actionsCommand(e), versionCommand(e), kmsPluginCommand(e),
-		kmipCommand(e),
-		awsCommand(e), tangCommand(e),
+		statusCommand(e), alertsCommand(e), sealCommand(e), nodeCommand(e), consoleCommand(e), levelCommand(e),
+		clockCommand(e), actionsCommand(e), versionCommand(e),
 	}
 }

@@ -1,2 +1,2 @@
-// Package ops has the commands that operate a cluster: its status, nodes and credentials, and the local agents.
+// Package ops has the commands that show and operate the cluster: status, alerts, console, nodes, seal, feature level and clock.
 package ops

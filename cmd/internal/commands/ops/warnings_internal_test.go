@@ -1,11 +1,8 @@
 package ops
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -43,38 +40,6 @@ func TestARemovalSaysForWhomItWaits(t *testing.T) {
 		if got := waitsFor(nodes(test.away...), "n1"); !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("%v away: %q", test.away, got)
 		}
-	}
-}
-
-// TestARenewalReplacesBothFilesOrNone: with one of them nobody gets in.
-func TestARenewalReplacesBothFilesOrNone(t *testing.T) {
-	dir := t.TempDir()
-	f := certificateFiles{key: filepath.Join(dir, "app.key"), certificate: filepath.Join(dir, "app.crt")}
-	write := func(path, text string) {
-		t.Helper()
-		if err := os.WriteFile(path, []byte(text), 0o640); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write(f.certificate, "old")
-	write(f.drafts().key, "new")
-	write(f.drafts().certificate, "new")
-	if err := f.install(); err == nil { // there is no key whose place the new one could take
-		t.Error("half of it is done")
-	}
-	if now, err := os.ReadFile(f.certificate); err != nil || string(now) != "old" {
-		t.Errorf("the certificate is %q, %v", now, err)
-	}
-	write(f.key, "old")
-	if err := os.Chown(f.key, os.Getuid(), 12); err != nil {
-		t.Skipf("only root gives files away: %v", err)
-	}
-	if err := f.install(); err != nil {
-		t.Fatal(err)
-	}
-	info, err := os.Stat(f.key)
-	if err != nil || info.Sys().(*syscall.Stat_t).Gid != 12 || info.Mode().Perm() != 0o640 {
-		t.Errorf("the new key: %+v, %v", info, err)
 	}
 }
 

@@ -1,4 +1,4 @@
-package ops
+package integrations
 
 import (
 	"fmt"
@@ -6,13 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 )
 
 // kmipSite is what a client's settings are made of. No text in it needs escaping between quotes.
 type kmipSite struct {
 	name, folder, dir string
 	api, kmip         []string
-	files             certificateFiles
+	files             credentials.Files
 	life              time.Duration // of the certificate
 }
 
@@ -52,7 +54,7 @@ var kmipProducts = map[string]kmipProduct{
   "client_key": "%s",
   "server_ca": "%s"
 }
-`, host, port, s.files.certificate, s.files.key, s.files.ca)
+`, host, port, s.files.Certificate, s.files.Key, s.files.CA)
 	}},
 	"mongodb": {where: "mongod.conf", settings: func(s kmipSite) string {
 		hosts, port := s.hosts()
@@ -64,9 +66,9 @@ var kmipProducts = map[string]kmipProduct{
     clientCertificateFile: "%s"
     serverCAFile: "%s"
     useLegacyProtocol: true
-`, hosts, port, s.bundle(), s.files.ca)
+`, hosts, port, s.bundle(), s.files.CA)
 	}, renewed: func(s kmipSite) string {
-		return fmt.Sprintf(`cat "%s" "%s" >"%s"`, s.files.certificate, s.files.key, s.bundle()) // in place, so that it keeps its owner
+		return fmt.Sprintf(`cat "%s" "%s" >"%s"`, s.files.Certificate, s.files.Key, s.bundle()) // in place, so that it keeps its owner
 	}},
 	"pg-tde": {where: "In PostgreSQL", settings: func(s kmipSite) string {
 		host, port := s.first()
@@ -78,7 +80,7 @@ var kmipProducts = map[string]kmipProduct{
   kmip_key_path  => '%s',
   kmip_ca_path   => '%s'
 );
-`, host, port, s.files.certificate, s.files.key, s.files.ca)
+`, host, port, s.files.Certificate, s.files.Key, s.files.CA)
 	}},
 	"ceph": {where: "The gateway's section of ceph.conf", settings: func(s kmipSite) string {
 		return fmt.Sprintf(`rgw_crypt_s3_kms_backend = kmip
@@ -86,7 +88,7 @@ rgw_crypt_kmip_addr = %s
 rgw_crypt_kmip_client_cert = %s
 rgw_crypt_kmip_client_key = %s
 rgw_crypt_kmip_ca_path = %s
-`, s.kmip[0], s.files.certificate, s.files.key, s.files.ca)
+`, s.kmip[0], s.files.Certificate, s.files.Key, s.files.CA)
 	}},
 	"pykmip": {where: "pykmip.conf", settings: func(s kmipSite) string {
 		hosts, port := s.hosts()
@@ -98,7 +100,7 @@ keyfile=%s
 ca_certs=%s
 cert_reqs=CERT_REQUIRED
 ssl_version=PROTOCOL_TLS
-`, hosts, port, s.files.certificate, s.files.key, s.files.ca)
+`, hosts, port, s.files.Certificate, s.files.Key, s.files.CA)
 	}},
 }
 
@@ -124,7 +126,7 @@ Environment="CONCLAVE_CACERT=%s"
 Environment="CONCLAVE_CERT=%s"
 Environment="CONCLAVE_KEY=%s"
 ExecStart=conclave pki renew --if-within %s
-`, strings.Join(s.api, ","), s.files.ca, s.files.certificate, s.files.key, within)
+`, strings.Join(s.api, ","), s.files.CA, s.files.Certificate, s.files.Key, within)
 	if p.renewed != nil {
 		text += "ExecStartPost=/bin/sh -c '" + p.renewed(s) + "'\n"
 	}

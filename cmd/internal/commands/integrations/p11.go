@@ -1,4 +1,4 @@
-package ops
+package integrations
 
 import (
 	"log/slog"
@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -55,7 +56,7 @@ each refusal. See conclave help pkcs11.`,
 			cmd.SetContext(ctx)
 			g.Go(func() error { return token.Serve(ctx, l) })
 			if !noRenew {
-				KeepRenewing(e, cmd, c)
+				credentials.KeepRenewing(e, cmd, c)
 			}
 			return g.Wait()
 		}),

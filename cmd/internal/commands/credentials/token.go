@@ -1,4 +1,4 @@
-package ops
+package credentials
 
 import (
 	"crypto/sha256"

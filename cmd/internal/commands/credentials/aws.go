@@ -1,4 +1,4 @@
-package ops
+package credentials
 
 import (
 	"context"
@@ -200,9 +200,9 @@ func validAWSCredentials(ctx context.Context, c *client.Client) (valid []*vaultp
 	return valid, nil
 }
 
-// offerAWSRevocation follows the removal of a stolen node, which revokes no AWS credential. It lists them, and asks a person at the
+// OfferAWSRevocation follows the removal of a stolen node, which revokes no AWS credential. It lists them, and asks a person at the
 // terminal. Neither --yes nor a script revokes them. The removal is done, so a failure here is only a warning.
-func offerAWSRevocation(ctx context.Context, e *cli.Env, c *client.Client, node string) {
+func OfferAWSRevocation(ctx context.Context, e *cli.Env, c *client.Client, node string) {
 	valid, err := validAWSCredentials(ctx, c)
 	if err != nil {
 		e.Say("warning: AWS credentials are NOT revoked, and listing them failed (%v); check them: conclave aws credential list", err)

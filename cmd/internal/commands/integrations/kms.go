@@ -1,4 +1,4 @@
-package ops
+package integrations
 
 import (
 	"log/slog"
@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kms"
 )
@@ -54,7 +55,7 @@ conclave help kubernetes`,
 			cmd.SetContext(ctx)
 			g.Go(func() error { return plugin.Serve(ctx, l) })
 			if !noRenew {
-				KeepRenewing(e, cmd, renewing)
+				credentials.KeepRenewing(e, cmd, renewing)
 			}
 			return g.Wait()
 		}),

@@ -1,4 +1,4 @@
-package ops
+package credentials
 
 import (
 	"context"
@@ -172,7 +172,7 @@ func pkiIssue(e *cli.Env) *cobra.Command {
 				return err
 			}
 			req.Name, req.RequestId = name, e.Flags.RequestID
-			files, err := filesFor(out, req.GetName())
+			files, err := FilesFor(out, req.GetName())
 			if err != nil {
 				return err
 			}
@@ -202,24 +202,27 @@ next to NAME.key.`,
 			if err := fsm.ValidPersonName(name); err != nil {
 				return cli.BadArgument(err.Error(), "")
 			}
-			files, err := filesFor(out, name)
+			files, err := FilesFor(out, name)
 			if err != nil {
 				return err
 			}
-			csr, _, err := newKeyFile(cmd.Context(), files.key, name)
+			csr, _, err := newKeyFile(cmd.Context(), files.Key, name)
 			if err != nil {
 				return err
 			}
-			request := strings.TrimSuffix(files.key, ".key") + ".csr"
+			request := strings.TrimSuffix(files.Key, ".key") + ".csr"
 			if err := cli.CreateFile(cmd.Context(), request, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr}), 0o644); err != nil {
-				return errors.Join(err, wholefile.Remove(files.key))
+				return errors.Join(err, wholefile.Remove(files.Key))
 			}
 			parsed, err := x509.ParseCertificateRequest(csr)
 			if err != nil {
 				return err
 			}
 			sum := sha256.Sum256(parsed.RawSubjectPublicKeyInfo)
-			return e.Print(cli.Object{{Name: "name", Value: name}, {Name: "key", Value: files.key}, {Name: "request", Value: request}, {Name: "key_sha256", Value: hex.EncodeToString(sum[:])}})
+			return e.Print(cli.Object{
+				{Name: "name", Value: name}, {Name: "key", Value: files.Key}, {Name: "request", Value: request},
+				{Name: "key_sha256", Value: hex.EncodeToString(sum[:])},
+			})
 		},
 	}
 	c.Flags().StringVar(&name, "name", "", "your name in the cluster")
@@ -228,40 +231,40 @@ next to NAME.key.`,
 	return c
 }
 
-// certificateFiles are where an issued certificate goes.
-type certificateFiles struct{ key, certificate, ca string }
+// Files are where an issued certificate goes.
+type Files struct{ Key, Certificate, CA string }
 
-// filesFor puts NAME.* into a directory that is there, or is written with a slash at its end and made; any other path is a prefix.
-func filesFor(out, name string) (certificateFiles, error) {
+// FilesFor puts NAME.* into a directory that is there, or is written with a slash at its end and made; any other path is a prefix.
+func FilesFor(out, name string) (Files, error) {
 	prefix := out
 	info, err := os.Stat(out)
 	if strings.HasSuffix(out, "/") || err == nil && info.IsDir() {
 		if name != filepath.Base(name) || name == "." || name == ".." {
-			return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the name %q cannot be used as a file name", name), "--out PREFIX")
+			return Files{}, cli.BadArgument(fmt.Sprintf("the name %q cannot be used as a file name", name), "--out PREFIX")
 		}
 		if err := os.MkdirAll(out, 0o700); err != nil {
-			return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "another --out")
+			return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "another --out")
 		}
 		prefix = filepath.Join(out, name)
 	}
 	if _, err := os.Stat(filepath.Dir(prefix)); err != nil {
-		return certificateFiles{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "mkdir -p "+filepath.Dir(prefix))
+		return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "mkdir -p "+filepath.Dir(prefix))
 	}
-	return certificateFiles{prefix + ".key", prefix + ".crt", filepath.Join(filepath.Dir(prefix), "ca.crt")}, nil
+	return Files{prefix + ".key", prefix + ".crt", filepath.Join(filepath.Dir(prefix), "ca.crt")}, nil
 }
 
-func issue(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files certificateFiles) error {
-	reply, _, err := signInto(cmd, c, req, files)
+func issue(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files Files) error {
+	reply, _, err := SignInto(cmd, c, req, files)
 	if err != nil {
 		return err
 	}
-	o := cli.Object{{Name: "key", Value: files.key}, {Name: "certificate", Value: files.certificate}, {Name: "ca", Value: files.ca}}
+	o := cli.Object{{Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}, {Name: "ca", Value: files.CA}}
 	o = append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex())
 	if err := e.Print(o); err != nil || e.Structured() {
 		return err
 	}
 	e.Say("%s uses it with:", req.GetName())
-	for line := range strings.Lines(cli.Exports(strings.Join(e.Addresses(), ","), files.ca, files.certificate, files.key)) {
+	for line := range strings.Lines(cli.Exports(strings.Join(e.Addresses(), ","), files.CA, files.Certificate, files.Key)) {
 		e.Say("  %s", strings.TrimSuffix(line, "\n"))
 	}
 	tellOthers(e, cmd, c, reply.GetRecord())
@@ -288,32 +291,34 @@ func tellOthers(e *cli.Env, cmd *cobra.Command, c *client.Client, made *vaultpb.
 	}
 }
 
-// signInto makes the key, has its certificate signed, and writes the files. The key is on disk before the certificate exists, so that
+// SignInto makes the key, has its certificate signed, and writes the files. The key is on disk before the certificate exists, so that
 // none is issued whose key could not be kept; it is removed if none was issued. The pair is returned too: the files may be devices.
-func signInto(cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files certificateFiles) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+func SignInto(
+	cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files Files,
+) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 	none := func(err error) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 		return nil, tls.Certificate{}, err
 	}
-	if err := cli.NotWritten(files.certificate, wholefile.Vacant(files.certificate)); err != nil {
+	if err := cli.NotWritten(files.Certificate, wholefile.Vacant(files.Certificate)); err != nil {
 		return none(err)
 	}
-	csr, key, err := newKeyFile(cmd.Context(), files.key, "") // who the holder is, is the cluster's word and stands in the certificate's URI
+	csr, key, err := newKeyFile(cmd.Context(), files.Key, "") // who the holder is, is the cluster's word and stands in the certificate's URI
 	if err != nil {
 		return none(err)
 	}
 	req.Csr = csr
 	reply, err := c.IssueCertificate(cmd.Context(), req)
 	if err != nil {
-		return none(errors.Join(notRepeatable(err, "pki"), wholefile.Remove(files.key)))
+		return none(errors.Join(notRepeatable(err, "pki"), wholefile.Remove(files.Key)))
 	}
-	if err := cli.CreateFile(cmd.Context(), files.certificate, CertificatePEM(reply.GetCertificate()), 0o644); err != nil {
+	if err := cli.CreateFile(cmd.Context(), files.Certificate, CertificatePEM(reply.GetCertificate()), 0o644); err != nil {
 		return none(err)
 	}
 	pair := tls.Certificate{Certificate: [][]byte{reply.GetCertificate()}, PrivateKey: key}
-	if files.ca == "" { // it lies there already
+	if files.CA == "" { // it lies there already
 		return reply, pair, nil
 	}
-	return reply, pair, cli.KeepCA(files.ca, CertificatePEM(reply.GetCa()))
+	return reply, pair, cli.KeepCA(files.CA, CertificatePEM(reply.GetCa()))
 }
 
 // notRepeatable takes back the advice to repeat the request by its id: a repeat would have another key, which the cluster must

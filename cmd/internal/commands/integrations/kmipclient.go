@@ -1,4 +1,4 @@
-package ops
+package integrations
 
 import (
 	"cmp"
@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -83,7 +84,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
-	files, err := filesFor(site.dir+"/", name)
+	files, err := credentials.FilesFor(site.dir+"/", name)
 	if err != nil {
 		return err
 	}
@@ -92,7 +93,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	}
 	o.request.Name, o.request.RequestId = name, e.Flags.RequestID
 	o.request.Ttl = cmp.Or(o.request.GetTtl(), durationpb.New(kmipClientLife))
-	reply, _, err := signInto(cmd, c, o.request, files)
+	reply, _, err := credentials.SignInto(cmd, c, o.request, files)
 	if err != nil {
 		return err
 	}
@@ -148,9 +149,9 @@ func (o onboarding) site(e *cli.Env, name string) (kmipSite, error) {
 }
 
 // joinPEM writes the certificate and its key into one file, as MongoDB reads them.
-func joinPEM(cmd *cobra.Command, files certificateFiles, path string) error {
-	certificate, errCertificate := os.ReadFile(files.certificate)
-	key, errKey := os.ReadFile(files.key)
+func joinPEM(cmd *cobra.Command, files credentials.Files, path string) error {
+	certificate, errCertificate := os.ReadFile(files.Certificate)
+	key, errKey := os.ReadFile(files.Key)
 	if err := errors.Join(errCertificate, errKey); err != nil {
 		return err
 	}
@@ -160,7 +161,7 @@ func joinPEM(cmd *cobra.Command, files certificateFiles, path string) error {
 func (o onboarding) print(e *cli.Env, s kmipSite, made *vaultpb.Certificate) error {
 	answer := cli.Object{
 		{Name: "name", Value: s.name}, {Name: "folder", Value: s.folder}, {Name: "addresses", Value: strings.Join(s.kmip, ",")},
-		{Name: "key", Value: s.files.key}, {Name: "certificate", Value: s.files.certificate}, {Name: "ca", Value: s.files.ca},
+		{Name: "key", Value: s.files.Key}, {Name: "certificate", Value: s.files.Certificate}, {Name: "ca", Value: s.files.CA},
 		{Name: "serial", Value: made.GetSerial()}, {Name: "not_after", Value: made.GetNotAfter().AsTime()},
 	}
 	if o.product == "" {

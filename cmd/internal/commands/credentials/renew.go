@@ -1,4 +1,4 @@
-package ops
+package credentials
 
 import (
 	"context"
@@ -65,7 +65,7 @@ To renew from cron:
 }
 
 func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
-	present := certificateFiles{key: e.Setting(e.Flags.Key, "CONCLAVE_KEY"), certificate: e.Setting(e.Flags.Cert, "CONCLAVE_CERT")}
+	present := Files{Key: e.Setting(e.Flags.Key, "CONCLAVE_KEY"), Certificate: e.Setting(e.Flags.Cert, "CONCLAVE_CERT")}
 	unlock, err := present.lock(cmd.Context())
 	if err != nil {
 		return err
@@ -89,21 +89,24 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		if err := renewCA(e, cmd, cfg); err != nil {
 			return err
 		}
-		return e.Print(cli.Object{{Name: "renewed", Value: false}, {Name: "key", Value: present.key}, {Name: "certificate", Value: present.certificate}, {Name: "not_after", Value: old.NotAfter.UTC()}})
+		return e.Print(cli.Object{
+			{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
+			{Name: "not_after", Value: old.NotAfter.UTC()},
+		})
 	}
 	id, err := pki.ParseID(old)
 	if err != nil {
 		return cli.BadArgument(err.Error(), "")
 	}
 	files := present.drafts()
-	for _, path := range []string{present.key, present.certificate} {
+	for _, path := range []string{present.Key, present.Certificate} {
 		if r.out != "" {
 			break // they stay
 		}
-		if cli.SameFile(present.key, present.certificate) {
+		if cli.SameFile(present.Key, present.Certificate) {
 			return cli.BadArgument("the certificate and key are in one file, but renewal needs separate files", "--out DIR")
 		}
-		if _, err := textfile.ReadKeyPair(present.certificate, present.key, ""); errors.Is(err, textfile.ErrLocked) {
+		if _, err := textfile.ReadKeyPair(present.Certificate, present.Key, ""); errors.Is(err, textfile.ErrLocked) {
 			return cli.BadArgument("the key is encrypted, and renewal would replace it with one that is not", "--out DIR, and encrypt the new key")
 		}
 		if err := replaceable(path); err != nil { // before there is another certificate, which nobody could use
@@ -111,7 +114,7 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		}
 	}
 	if r.out != "" {
-		if files, err = filesFor(r.out, id.Name); err != nil {
+		if files, err = FilesFor(r.out, id.Name); err != nil {
 			return err
 		}
 	}
@@ -140,7 +143,7 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 			return fmt.Errorf("the new certificate is installed, but the old one is not revoked: %w", err)
 		}
 	}
-	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.key}, {Name: "certificate", Value: files.certificate}}
+	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}}
 	return e.Print(append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex()))
 }
 
@@ -165,12 +168,14 @@ func refreshCA(e *cli.Env, text []byte) {
 }
 
 // renewInto makes a key and its certificate in new files, and tries them. What does not work is removed.
-func renewInto(e *cli.Env, cmd *cobra.Command, cfg client.Config, files certificateFiles, ttl *durationpb.Duration) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+func renewInto(
+	e *cli.Env, cmd *cobra.Command, cfg client.Config, files Files, ttl *durationpb.Duration,
+) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 	var reply *vaultpb.IssueCertificateReply
 	var pair tls.Certificate
 	err := with(cfg, cfg.Certificate, func(c *client.Client) (err error) {
 		req := &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: ttl} // of no role and name: the caller's own
-		reply, pair, err = signInto(cmd, c, req, files)
+		reply, pair, err = SignInto(cmd, c, req, files)
 		return err
 	})
 	if err != nil {
@@ -182,7 +187,7 @@ func renewInto(e *cli.Env, cmd *cobra.Command, cfg client.Config, files certific
 	})
 	if err != nil {
 		return nil, pair, errors.Join(fmt.Errorf("the new certificate does not work, so the old one is kept: %w",
-			err), wholefile.Remove(files.key), wholefile.Remove(files.certificate))
+			err), wholefile.Remove(files.Key), wholefile.Remove(files.Certificate))
 	}
 	return reply, pair, nil
 }
@@ -206,15 +211,15 @@ func revoke(cmd *cobra.Command, cfg client.Config, as tls.Certificate, what *vau
 }
 
 // drafts are where the next key and certificate wait beside the present ones.
-func (f certificateFiles) drafts() certificateFiles {
-	return certificateFiles{key: f.key + ".new", certificate: f.certificate + ".new"}
+func (f Files) drafts() Files {
+	return Files{Key: f.Key + ".new", Certificate: f.Certificate + ".new"}
 }
 
 // lock keeps two renewals apart, which would leave one's key beside the other's certificate. It is on the folder, since the files are replaced.
-func (f certificateFiles) lock(ctx context.Context) (unlock func(), err error) {
-	dir, err := os.Open(filepath.Dir(f.key))
+func (f Files) lock(ctx context.Context) (unlock func(), err error) {
+	dir, err := os.Open(filepath.Dir(f.Key))
 	if err != nil {
-		return nil, cli.NotWritten(f.key, err)
+		return nil, cli.NotWritten(f.Key, err)
 	}
 	for {
 		if !errors.Is(filelock.Try(dir), filelock.ErrHeld) { // or this file system has no locks
@@ -229,17 +234,17 @@ func (f certificateFiles) lock(ctx context.Context) (unlock func(), err error) {
 }
 
 // install puts the drafts in the place of the present files. Two files cannot be replaced at once: takeUp finishes what a crash leaves between.
-func (f certificateFiles) install() error {
+func (f Files) install() error {
 	next := f.drafts()
-	for draft, present := range map[string]string{next.key: f.key, next.certificate: f.certificate} {
+	for draft, present := range map[string]string{next.Key: f.Key, next.Certificate: f.Certificate} {
 		if err := cli.ReadableAs(draft, present); err != nil { // before anything is replaced
 			return err
 		}
 	}
-	if err := cli.TakePlace(next.key, f.key); err != nil {
+	if err := cli.TakePlace(next.Key, f.Key); err != nil {
 		return err
 	}
-	return cli.TakePlace(next.certificate, f.certificate)
+	return cli.TakePlace(next.Certificate, f.Certificate)
 }
 
 // replaceable says why a file cannot be replaced by one that the same people and programs can read. It leaves what is there.
@@ -259,13 +264,13 @@ func replaceable(path string) error {
 }
 
 // takeUp ends a renewal that was interrupted: after the key had taken its place the certificate follows, before that nothing was changed.
-func (f certificateFiles) takeUp() error {
+func (f Files) takeUp() error {
 	next := f.drafts()
-	if _, err := os.Lstat(next.key); err == nil {
-		return errors.Join(os.Remove(next.key), ignoreAbsent(os.Remove(next.certificate)))
+	if _, err := os.Lstat(next.Key); err == nil {
+		return errors.Join(os.Remove(next.Key), ignoreAbsent(os.Remove(next.Certificate)))
 	}
-	if _, err := os.Lstat(next.certificate); err == nil {
-		return errors.Join(cli.ReadableAs(next.certificate, f.certificate), cli.TakePlace(next.certificate, f.certificate))
+	if _, err := os.Lstat(next.Certificate); err == nil {
+		return errors.Join(cli.ReadableAs(next.Certificate, f.Certificate), cli.TakePlace(next.Certificate, f.Certificate))
 	}
 	return nil
 }

@@ -1,10 +1,9 @@
-package ops
+package integrations
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -15,10 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/transport/agent"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -53,7 +51,7 @@ cannot create, renew or revoke credentials. The agent runs in the foreground.`,
 			cmd.SetContext(ctx)
 			g.Go(func() error { return agent.Serve(ctx, l, c, api.Relayed) })
 			if !noRenew {
-				KeepRenewing(e, cmd, c)
+				credentials.KeepRenewing(e, cmd, c)
 			}
 			return g.Wait()
 		}),
@@ -97,54 +95,4 @@ func listenUnix(path, group string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
-}
-
-// KeepRenewing renews the credential when about a third of its time is over, so the cluster may be away for half of it. It returns when the command ends.
-func KeepRenewing(e *cli.Env, cmd *cobra.Command, c *client.Client) {
-	for told := ""; ; {
-		life, err := renewOwn(e, cmd, c)
-		if err == nil {
-			told = ""
-		} else if err.Error() != told && cmd.Context().Err() == nil {
-			told = err.Error()
-			e.Say("warning: the credential could not be renewed; trying again: %s", told)
-		}
-		select {
-		case <-time.After(min(max(life/12, 5*time.Second), time.Hour)):
-		case <-cmd.Context().Done():
-			return
-		}
-	}
-}
-
-// renewOwn renews the caller's token or certificate if that is due, and returns how long it lasts each time.
-func renewOwn(e *cli.Env, cmd *cobra.Command, c *client.Client) (life time.Duration, err error) {
-	cfg, err := e.Config()
-	if err != nil {
-		return 0, err
-	}
-	if cfg.APIToken != "" {
-		return RenewToken(cmd.Context(), e, c)
-	}
-	leaf, err := cli.LeafOf(cfg.Certificate)
-	if err != nil {
-		return 0, err
-	}
-	life = warrant.LifeOf(leaf.NotBefore, leaf.NotAfter)
-	quiet := *e
-	quiet.Deps.Stdout = io.Discard
-	return life, renew(&quiet, cmd, renewal{within: durationpb.New(life * 2 / 3)})
-}
-
-func RenewToken(ctx context.Context, e *cli.Env, c *client.Client) (time.Duration, error) {
-	reply, err := c.RenewToken(ctx, &vaultpb.RenewTokenRequest{})
-	if err != nil {
-		return 0, err
-	}
-	warnOfLastTerm(e, reply.GetToken())
-	authority, err := c.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
-	if err == nil {
-		refreshCA(e, CertificatePEM(authority.GetCertificate()))
-	}
-	return reply.GetToken().GetTtl().AsDuration(), err
 }

@@ -1,0 +1,3 @@
+// Package credentials has the commands that issue, renew and revoke what clients authenticate with: certificates, API tokens and
+// AWS credentials. It also renews the credential of a command that keeps running.
+package credentials

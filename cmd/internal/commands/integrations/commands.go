@@ -1,0 +1,14 @@
+package integrations
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+)
+
+// Commands returns the top-level commands of this group.
+func Commands(e *cli.Env) []*cobra.Command {
+	return []*cobra.Command{
+		agentCommand(e), kmsPluginCommand(e), p11Command(e), kmipCommand(e), tangCommand(e),
+	}
+}
