@@ -16,8 +16,8 @@ import (
 // checkoutFiles lists the checkout without git, which the quick run does not need.
 func checkoutFiles(t *testing.T) (files []string) {
 	t.Helper()
-	err := fs.WalkDir(os.DirFS(".."), ".", func(name string, _ fs.DirEntry, err error) error {
-		if name == ".git" || name == ".cache" {
+	err := fs.WalkDir(os.DirFS(".."), ".", func(name string, d fs.DirEntry, err error) error {
+		if (name == ".git" || name == ".cache") && d.IsDir() { // in a worktree .git is a file, and SkipDir would skip its siblings
 			return fs.SkipDir
 		}
 		files = append(files, name)
