@@ -25,7 +25,8 @@
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued
-//	wallets                wallet, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends, allowances, amount
+//	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends,
+//	                       allowances, amount
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, words
 //	nodes                  nodes, capability, serving, authority, restart, view

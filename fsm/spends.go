@@ -122,6 +122,9 @@ func (s *State) At(t Time) *State {
 	return next
 }
 
+// listed is the rules of a chain; their ChainRules are nil if the wallet has none for it.
+func (w *Wallet) listed(id uint64) chainView { return w.Account.Chain.view(w.Rules.Chain(id)) }
+
 // total is the id of a limit's running total; of the chain's fees if l is nil.
 func (w *Wallet) total(chain uint64, l *Limit) string {
 	if l == nil {
@@ -131,7 +134,7 @@ func (w *Wallet) total(chain uint64, l *Limit) string {
 }
 
 // charges is what one transaction adds to each total.
-func (g signing) charges(w *Wallet, chain *ChainRules) map[string]*big.Int {
+func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 	all := map[string]*big.Int{w.total(chain.ChainID, nil): g.Fee.Int()}
 	for _, p := range g.Payments {
 		if l := chain.limitOf(p); l != nil {
@@ -147,8 +150,8 @@ func (g signing) charges(w *Wallet, chain *ChainRules) map[string]*big.Int {
 
 // charges is what the spend adds to each total.
 func (p *spend) charges(w *Wallet) map[string]*big.Int {
-	all, chain := map[string]*big.Int{}, w.Rules.Chain(p.ChainID)
-	if chain == nil {
+	all, chain := map[string]*big.Int{}, w.listed(p.ChainID)
+	if chain.ChainRules == nil {
 		return all
 	}
 	for _, g := range p.Signings {
@@ -250,12 +253,12 @@ func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
 func (s *State) recount(was, next *Wallet) {
 	s.wallets.Set(next.Key, next)
 	samePeriod := next.Rules.Period == was.Rules.Period
-	if samePeriod && slices.EqualFunc(next.Rules.Chains, was.Rules.Chains, sameGroups) {
+	if samePeriod && slices.EqualFunc(next.Rules.Chains, was.Rules.Chains, next.Account.Chain.sameGroups) {
 		return
 	}
 	heirs, totals := map[*Limit]string{}, map[string]*big.Int{}
 	for _, before := range ofWallet(s.spends, next.Key) {
-		p := before.under(next.Rules.Chain(before.ChainID), was.Rules.Chain(before.ChainID), heirs)
+		p := before.under(next.listed(before.ChainID), was.listed(before.ChainID), heirs)
 		if p != before || !samePeriod {
 			before.unlink(s, was)
 			s.spends.Set(p.id(), p)
@@ -281,16 +284,16 @@ func (s *State) recount(was, next *Wallet) {
 }
 
 // sameGroups reports whether every payment counts against the same total under both rules.
-func sameGroups(a, b ChainRules) bool {
-	return a.ChainID == b.ChainID && slices.Equal(a.assets(), b.assets()) &&
+func (f Family) sameGroups(a, b ChainRules) bool {
+	return a.ChainID == b.ChainID && slices.Equal(f.view(&a).assets(), f.view(&b).assets()) &&
 		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) })
 }
 
 // under returns the spend as it counts under a chain's new rules. A payment whose destination they drop goes on counting against the
 // limit that has the rest of its group. Otherwise striking an address from a list would free what was paid to it. Heirs caches
 // ChainRules.heir.
-func (p *spend) under(chain, was *ChainRules, heirs map[*Limit]string) *spend {
-	if chain == nil || was == nil {
+func (p *spend) under(chain, was chainView, heirs map[*Limit]string) *spend {
+	if chain.ChainRules == nil || was.ChainRules == nil {
 		return p
 	}
 	next := p
@@ -301,7 +304,7 @@ func (p *spend) under(chain, was *ChainRules, heirs map[*Limit]string) *spend {
 				continue
 			}
 			if _, known := heirs[before]; !known {
-				heirs[before] = chain.heir(before, was)
+				heirs[before] = chain.heir(before, was.ChainRules)
 			}
 			if heirs[before] == "" {
 				continue
@@ -371,7 +374,7 @@ type LimitUse struct {
 }
 
 // use describes a limit with so much spent; that on fees if l is nil.
-func (c *ChainRules) use(l *Limit, spent *big.Int) LimitUse {
+func (c chainView) use(l *Limit, spent *big.Int) LimitUse {
 	if l == nil {
 		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
 	}
@@ -385,7 +388,7 @@ func (c *ChainRules) use(l *Limit, spent *big.Int) LimitUse {
 // Uses lists a wallet's limits in the order of its rules, with those on fees, at the state's time.
 func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
 	for i := range w.Rules.Chains {
-		c := &w.Rules.Chains[i]
+		c := w.Account.Chain.view(&w.Rules.Chains[i])
 		for j := range c.Limits {
 			all = append(all, c.use(&c.Limits[j], ws.state.windows.total(w.total(c.ChainID, &c.Limits[j]))))
 		}

@@ -37,8 +37,8 @@ const (
 // second service sign this, so their signatures survive a fee bump.
 type Transfer struct {
 	Kind     TransferKind `cbor:"1,keyasint,omitempty"`
-	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 for Bitcoin, and for a plain message
-	From     string       `cbor:"3,keyasint,omitempty"` // empty for Bitcoin, where a fee bump may add an input
+	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 in a family without chain ids, and for a plain message
+	From     string       `cbor:"3,keyasint,omitempty"` // empty where a fee bump may add an input
 	Payments []Payment    `cbor:"4,keyasint,omitempty"` // without change
 	Contract string       `cbor:"5,keyasint,omitempty"` // that is called or verifies the message, or the Safe
 	Method   string       `cbor:"6,keyasint,omitempty"` // as in CallRule
@@ -95,15 +95,21 @@ func (t *Transfer) hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(
 
 // Terms are what the cluster adds to a transfer for its approvers.
 type Terms struct {
-	Network    string  `cbor:"1,keyasint,omitempty"` // of Bitcoin
+	Network    string  `cbor:"1,keyasint,omitempty"` // as in Account
 	FeeCeiling Units   `cbor:"2,keyasint,omitempty"` // no transaction for the transfer pays more; zero for a message
 	Assets     []Asset `cbor:"3,keyasint,omitempty"` // the chain's own coin first, and then the listed tokens that it moves
+
+	Family Family `cbor:"4,keyasint,omitempty" level:"3"` // empty for the families of feature level 2
 }
 
-func (t Terms) chain(id uint64) *ChainRules {
-	c := &ChainRules{ChainID: id}
-	if len(t.Assets) > 0 {
-		c.Native, c.Tokens = t.Assets[0].Symbol, t.Assets[1:]
+func (t Terms) chain(id uint64) chainView {
+	c := t.Family.view(&ChainRules{ChainID: id})
+	if len(t.Assets) == 0 {
+		return c
+	}
+	c.Native, c.Tokens = t.Assets[0].Symbol, t.Assets[1:]
+	if t.Family != "" { // an approver's program may be older than the family, and must still show the right amounts
+		c.family = &family{name: t.Family, coin: t.Assets[0]}
 	}
 	return c
 }
@@ -120,7 +126,9 @@ func (t *Transfer) words(wallet KeyName, terms Terms) []string {
 	if t.ChainID != 0 {
 		add("chain", formatUint(t.ChainID))
 	} else if terms.Network != "" {
-		add("chain", "bitcoin "+terms.Network)
+		add("chain", string(chain.family.name)+" "+terms.Network)
+	} else {
+		add("chain", string(terms.Family))
 	}
 	add("sender", t.From)
 	for _, p := range t.Payments {
@@ -146,7 +154,7 @@ func (t *Transfer) words(wallet KeyName, terms Terms) []string {
 	return all
 }
 
-func (c *ChainRules) describe(p Payment) string {
+func (c chainView) describe(p Payment) string {
 	a, listed := c.asset(p.Token)
 	text := a.format(p.Amount.Int())
 	switch {

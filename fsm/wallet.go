@@ -10,16 +10,6 @@ import (
 	"strings"
 )
 
-// Family is the kind of chain that a wallet is for. It is fixed when the key is made, and such a key signs nothing else: anyone who
-// could have it sign a bare hash could make any transaction.
-type Family string
-
-// The families of wallets.
-const (
-	Ethereum Family = "ethereum" // and every chain with its transactions
-	Bitcoin  Family = "bitcoin"
-)
-
 const (
 	// MaxWallets bounds the wallets of a cluster, because an import compares its key with each. An HD wallet is one.
 	MaxWallets = 10_000
@@ -28,14 +18,11 @@ const (
 	maxExtended   = 256      // bytes of an xpub with its origin
 )
 
-// walletAlgorithms are a key that signs itself, and one whose children sign.
-var walletAlgorithms = []string{"ecdsa-secp256k1", "bip32-secp256k1"}
-
 // Account is what turns a wallet's public key into addresses. Replicas store it, and vault/wallet reads it.
 type Account struct {
 	Chain    Family `cbor:"1,keyasint,omitempty"`
-	Network  string `cbor:"2,keyasint,omitempty"` // of Bitcoin
-	Script   string `cbor:"3,keyasint,omitempty"` // of Bitcoin
+	Network  string `cbor:"2,keyasint,omitempty"` // if the family has several, and no chain ids
+	Script   string `cbor:"3,keyasint,omitempty"` // the kind of its addresses, if the family has several
 	Extended string `cbor:"4,keyasint,omitempty"` // the xpub of an HD wallet, with its origin
 	Address  string `cbor:"5,keyasint,omitempty"` // the first one
 }
@@ -161,12 +148,12 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 	if n == nil {
 		return nil
 	}
-	a := n.Account
+	a, row, known := n.Account, n.Account.Chain.row(), Families(x.state.FeatureLevel())
 	switch {
-	case a.Chain != Ethereum && a.Chain != Bitcoin:
-		return invalid("a wallet is for ethereum or bitcoin, not for %q", clip(string(a.Chain)))
-	case !slices.Contains(walletAlgorithms, c.Algorithm) || len(c.Material.PublicKey) == 0 || from.public || c.Name.Own():
-		return invalid("a wallet needs a secp256k1 key with its private key")
+	case !slices.Contains(known, a.Chain):
+		return invalid("a wallet is for %s, not for %q", enumerate(known, "or"), clip(string(a.Chain)))
+	case !slices.Contains(row.algorithms, c.Algorithm) || len(c.Material.PublicKey) == 0 || from.public || c.Name.Own():
+		return invalid("a wallet needs a %s key with its private key", row.curve)
 	case c.Material.Exportable:
 		return invalid("a wallet cannot be exportable")
 	case c.RotateEvery != 0:

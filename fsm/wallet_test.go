@@ -450,7 +450,7 @@ func TestOnlyTighterRulesNeedNoApprovers(t *testing.T) {
 		}, "counted apart"},
 	} {
 		next := base(c.change)
-		if got := next.Loosens(&was); !strings.Contains(got, c.says) || (got == "") != (c.says == "") {
+		if got := next.Loosens(&was, fsm.Ethereum); !strings.Contains(got, c.says) || (got == "") != (c.says == "") {
 			t.Errorf("change %d: %q, want %q", i, got, c.says)
 		}
 	}
@@ -593,7 +593,8 @@ func TestARestoreKeepsTighterRules(t *testing.T) {
 			want = c.rules
 		}
 		got := s.Wallets().Of("hot").Rules
-		if taken.Applied != c.applied || s.Cluster().Hold.Holds(s.KeyRecord("hot")) != c.held || got.Loosens(&want)+want.Loosens(&got) != "" {
+		differs := got.Loosens(&want, fsm.Ethereum) + want.Loosens(&got, fsm.Ethereum)
+		if taken.Applied != c.applied || s.Cluster().Hold.Holds(s.KeyRecord("hot")) != c.held || differs != "" {
 			t.Errorf("%s: %+v", name, taken)
 		}
 	}

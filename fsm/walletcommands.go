@@ -30,7 +30,7 @@ func (c SetWalletRules) apply(x *execution) error {
 	}
 	x.asked = true // a tightening waits for nobody
 	change := "tighter"
-	if why := c.Rules.Loosens(&was.Rules); why != "" {
+	if why := c.Rules.Loosens(&was.Rules, was.Account.Chain); why != "" {
 		change = "approved"
 		if err := cmp.Or(x.need(why, ws.approval(was.Rules.Approvers)), x.demand(key.Class, x.deed.Action)); err != nil {
 			return err
@@ -56,9 +56,9 @@ func (c SetWalletRules) apply(x *execution) error {
 func (c SetWalletRules) replay(r *restore) Taken {
 	w := r.state.Wallets().Of(c.Name)
 	switch {
-	case w == nil || w.Rules.Loosens(&c.Rules) == "":
+	case w == nil || w.Rules.Loosens(&c.Rules, w.Account.Chain) == "":
 		return Taken{}
-	case c.Rules.Loosens(&w.Rules) == "":
+	case c.Rules.Loosens(&w.Rules, w.Account.Chain) == "":
 		return r.repeat(keySubject(c.Name), c)
 	}
 	r.cannot("its rules were changed, and allow less in part: set them again (conclave wallet set-rules)")

@@ -17,7 +17,7 @@ type decision struct {
 	op     Action
 	key    *Key
 	wallet *Wallet
-	chain  *ChainRules // empty if the rules have none for the transfer's
+	chain  chainView // empty if the rules have none for the transfer's
 
 	fee      *big.Int // with the estimate of data fees
 	terms    Terms
@@ -31,8 +31,8 @@ type decision struct {
 }
 
 // chain is the rules of a chain, or empty ones, which only name its coin.
-func (w *Wallet) chain(id uint64) *ChainRules {
-	return cmp.Or(w.Rules.Chain(id), &ChainRules{ChainID: id})
+func (w *Wallet) chain(id uint64) chainView {
+	return w.Account.Chain.view(cmp.Or(w.Rules.Chain(id), &ChainRules{ChainID: id}))
 }
 
 // decide applies a wallet's rules. Op is OpSignTransfer or OpSignRescue.
@@ -81,7 +81,7 @@ func (d *decision) prepare() {
 	d.fee = d.chain.Fees.DataPerByte.units(coin.Decimals)
 	d.fee.Mul(d.fee, big.NewInt(int64(d.Size))).Add(d.fee, d.Fee.Int())
 
-	d.terms = Terms{Network: d.wallet.Account.Network, Assets: []Asset{coin}}
+	d.terms = Terms{Family: d.chain.family.inTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
 	for _, p := range slices.Concat(t.Payments, t.Inner) {
 		if a, listed := d.chain.asset(p.Token); listed && !slices.Contains(d.terms.Assets, a) {
 			d.terms.Assets = append(d.terms.Assets, a)
@@ -95,9 +95,9 @@ func (d *decision) prepare() {
 	}
 
 	d.before, d.payments = d.state.Wallets().replaced(d.SignTransfer, hash), t.Payments
-	if t.ChainID == 0 && len(d.before.Signings) > 0 && !slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.Own }) &&
-		d.before.signing(hash) == nil {
-		d.payments = nil // Bitcoin cancels a transaction by paying one of its inputs back to the wallet
+	toItself := !slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.Own })
+	if d.chain.family.exclusion == byInputs && len(d.before.Signings) > 0 && toItself && d.before.signing(hash) == nil {
+		d.payments = nil // it cancels a transaction by paying one of its inputs back to the wallet
 	}
 	d.signing = signing{Transfer: hash, Payments: d.payments, Fee: UnitsOf(d.fee), ID: d.ID, At: d.state.now, Rules: d.wallet.Revision}
 	if d.known = d.before.signing(hash); d.known != nil {
@@ -109,6 +109,8 @@ func (d *decision) prepare() {
 		}
 	}
 }
+
+func (d *decision) chainName() string { return d.wallet.Account.Chain.chainName(d.Transfer.ChainID) }
 
 func (d *decision) forbid(format string, args ...any) error {
 	return refuse(CodeDenied, "the rules of wallet %s refuse this: %s", d.Name, fmt.Sprintf(format, args...))
@@ -138,7 +140,7 @@ func (d *decision) byRescue() error {
 
 // byKind refuses what no rule lists.
 func (d *decision) byKind() error {
-	t, where := &d.Transfer, chainName(d.Transfer.ChainID)
+	t, where := &d.Transfer, d.chainName()
 	if t.Kind == KindMessage {
 		if !d.wallet.Rules.allowsMessage(string(t.Data)) {
 			return d.forbid("the message begins with none of the texts in messages")
@@ -229,7 +231,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 		switch {
 		case p.revokes() && (listed || open): // of another contract, the same bytes may approve the NFT with the number 0
 		case !listed:
-			return nil, d.forbid("tokens does not list %s on %s", p.Token, chainName(d.chain.ChainID))
+			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
 		case l == nil && p.Own:
 			return nil, d.forbid("no limit allows %s to the wallet's own addresses (to: %s)", a.Symbol, ToOwn)
 		case l == nil:
@@ -286,6 +288,9 @@ func (c Confirmation) issued() Time { return Time(c.IssuedAt * 1000) }
 // byWithdrawal refuses a withdrawal id that belongs to transactions which this one does not replace.
 func (d *decision) byWithdrawal() error {
 	if used, has := d.state.withdrawals.Get(inWallet(d.Name, d.Transfer.Withdrawal)); has && used.Spend != d.before.Index {
+		if d.chain.family.exclusion == byBytes {
+			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both", used.ID)
+		}
 		return d.forbid("withdrawal %s was signed already, with another nonce or other inputs", used.ID)
 	}
 	return nil
@@ -315,7 +320,7 @@ func (d *decision) byRoom() error {
 
 func (d *decision) bySignings() error {
 	room := maxSignings
-	if d.Transfer.Kind == KindCancellation || len(d.payments) == 0 && d.Transfer.ChainID == 0 {
+	if d.Transfer.Kind == KindCancellation || len(d.payments) == 0 && d.chain.family.exclusion == byInputs {
 		room *= 2
 	}
 	if d.known == nil && len(d.before.Signings) >= room {

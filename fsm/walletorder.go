@@ -9,7 +9,7 @@ import (
 
 // Loosens says why rules are not provably at least as tight as earlier ones; empty if they are. Rules are that tight if the earlier
 // ones allow every sequence of transactions that they allow, and ask no more of approvers or of a second service for it.
-func (r *WalletRules) Loosens(was *WalletRules) string {
+func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
 	switch {
 	case r.Period < was.Period:
@@ -30,10 +30,10 @@ func (r *WalletRules) Loosens(was *WalletRules) string {
 		c := &r.Chains[i]
 		before := was.Chain(c.ChainID)
 		if before == nil {
-			return chainName(c.ChainID) + " is new"
+			return f.chainName(c.ChainID) + " is new"
 		}
-		if why := c.loosens(before); why != "" {
-			return why + " on " + chainName(c.ChainID)
+		if why := f.view(c).loosens(f.view(before)); why != "" {
+			return why + " on " + f.chainName(c.ChainID)
 		}
 	}
 	return ""
@@ -43,7 +43,7 @@ func (r *WalletRules) allowsMessage(text string) bool {
 	return slices.ContainsFunc(r.Messages, func(beginning string) bool { return strings.HasPrefix(text, beginning) })
 }
 
-func (c *ChainRules) loosens(was *ChainRules) string {
+func (c chainView) loosens(was chainView) string {
 	decimals := c.coin().Decimals
 	switch {
 	case !subset(c.assets(), was.assets()): // also a symbol or decimals that change: approvers would misread amounts
@@ -74,7 +74,7 @@ func callsWithin(rules, was []CallRule) bool {
 }
 
 // loosensLimits compares the limits for each destination that either set names. ToAny stands for all the others.
-func (c *ChainRules) loosensLimits(was *ChainRules) string {
+func (c chainView) loosensLimits(was chainView) string {
 	heirs := map[*Limit]*Limit{}
 	for _, named := range slices.Concat(c.Limits, was.Limits) {
 		a, _ := c.assetNamed(named.Asset)

@@ -53,7 +53,7 @@ type Approvers struct {
 
 // ChainRules are the rules for one chain.
 type ChainRules struct {
-	ChainID     uint64     `cbor:"1,keyasint,omitempty"` // 0 for Bitcoin
+	ChainID     uint64     `cbor:"1,keyasint,omitempty"` // 0 in a family without chain ids
 	Native      string     `cbor:"2,keyasint,omitempty"` // the symbol of the chain's own coin
 	Fees        FeeRules   `cbor:"3,keyasint,omitzero"`
 	Tokens      []Asset    `cbor:"4,keyasint,omitempty"`
@@ -72,7 +72,7 @@ type FeeRules struct {
 	DataPerByte Decimal `cbor:"3,keyasint,omitempty"`
 }
 
-// Asset is a chain's own coin or an ERC-20 token.
+// Asset is a chain's own coin or a token.
 type Asset struct {
 	Symbol   string `cbor:"1,keyasint,omitempty"`
 	Contract string `cbor:"2,keyasint,omitempty"` // empty: the chain's own coin
@@ -113,18 +113,10 @@ func (r *WalletRules) Chain(id uint64) *ChainRules {
 	return nil
 }
 
-// coin is the chain's own asset.
-func (c *ChainRules) coin() Asset {
-	if c.ChainID == 0 {
-		return Asset{Symbol: cmp.Or(c.Native, "BTC"), Decimals: 8}
-	}
-	return Asset{Symbol: cmp.Or(c.Native, "ETH"), Decimals: 18}
-}
-
-func (c *ChainRules) assets() []Asset { return append([]Asset{c.coin()}, c.Tokens...) }
+func (c chainView) assets() []Asset { return append([]Asset{c.coin()}, c.Tokens...) }
 
 // asset finds an asset by its contract. A token that is not listed is named by its contract, and counted in its smallest unit.
-func (c *ChainRules) asset(contract string) (_ Asset, listed bool) {
+func (c chainView) asset(contract string) (_ Asset, listed bool) {
 	if contract == "" {
 		return c.coin(), true
 	}
@@ -134,7 +126,7 @@ func (c *ChainRules) asset(contract string) (_ Asset, listed bool) {
 	return Asset{Symbol: contract, Contract: contract}, false
 }
 
-func (c *ChainRules) assetNamed(symbol string) (Asset, bool) {
+func (c chainView) assetNamed(symbol string) (Asset, bool) {
 	for _, a := range c.assets() {
 		if a.Symbol == symbol {
 			return a, true
@@ -158,7 +150,7 @@ func (c *ChainRules) limit(symbol, to string) (found *Limit) {
 }
 
 // limitOf is the limit that a payment counts against; nil if there is none.
-func (c *ChainRules) limitOf(p Payment) *Limit {
+func (c chainView) limitOf(p Payment) *Limit {
 	a, listed := c.asset(p.Token)
 	if !listed {
 		return nil
@@ -179,15 +171,18 @@ func (a Asset) format(n *big.Int) string { return string(decimalOf(n, a.Decimals
 
 // Check refuses rules that a wallet of this account cannot have. It needs no state, so a client can run it too.
 func (r *WalletRules) Check(a Account) error {
+	family := a.Chain.row()
 	switch {
+	case family.level == 0:
+		return invalid("there are no wallets for %q", clip(string(a.Chain)))
 	case r.Period < MinWalletPeriod || r.Period > MaxWalletPeriod || r.Period%time.Millisecond != 0:
 		return invalid("period: the rules need a period between %s and 366 days, such as 24h", MinWalletPeriod)
 	case r.Approvers.Count > maxQuorum || r.Approvers.Count == 0 && r.Approvers.Group != "":
 		return invalid("approvers: count must be between 1 and %d", maxQuorum)
 	case a.HD() != (r.Addresses > 0) || r.Addresses > MaxAddresses:
 		return invalid("addresses: only an HD wallet has a range of addresses, which has 1 to %d indexes", uint32(MaxAddresses))
-	case a.Chain == Bitcoin && len(r.Messages) > 0:
-		return invalid("messages: a Bitcoin wallet signs no messages")
+	case !family.messages && len(r.Messages) > 0:
+		return invalid("messages: a %s wallet signs no messages", family.title)
 	case slices.Contains(r.Messages, ""):
 		return invalid("messages: an empty beginning would allow every message")
 	case r.Rescue != "" && !isAddress(r.Rescue):
@@ -202,22 +197,17 @@ func (r *WalletRules) Check(a Account) error {
 	for i := range r.Chains {
 		c := &r.Chains[i]
 		if r.Chain(c.ChainID) != c {
-			return invalid("chains: %s is listed twice", chainName(c.ChainID))
+			return invalid("chains: %s is listed twice", a.Chain.chainName(c.ChainID))
 		}
-		if err := c.check(a.Chain); err != nil {
+		if err := cmp.Or(family.checkFields(c), a.Chain.view(c).check()); err != nil {
 			return invalid("chains[%d]: %v", i, err)
 		}
 	}
 	return nil
 }
 
-func (c *ChainRules) check(family Family) error {
-	contracts := len(c.Tokens)+len(c.Calls)+len(c.TypedData)+len(c.Safes) > 0 || c.MaxCalldata != 0 || c.Fees.DataPerByte != ""
+func (c chainView) check() error {
 	switch {
-	case family == Bitcoin && (c.ChainID != 0 || contracts):
-		return invalid("the rules of a Bitcoin wallet have only fees and limits, and no chain_id")
-	case family == Ethereum && c.ChainID == 0:
-		return invalid("chain_id is missing")
 	case c.Fees.PerTransaction == "" || c.Fees.PerPeriod == "":
 		return invalid("fees needs per_transaction and per_period, because fees alone can empty a wallet")
 	case c.MaxCalldata > MaxCalldata:
@@ -243,7 +233,7 @@ func (c *ChainRules) check(family Family) error {
 	return nil
 }
 
-func (c *ChainRules) checkAssets() error {
+func (c chainView) checkAssets() error {
 	seen := map[string]bool{}
 	for i, a := range c.assets() {
 		switch {
@@ -276,7 +266,7 @@ func checkCalls(field string, rules []CallRule) error {
 }
 
 // check adds the limit's destinations to grouped, which has those of the limits before it.
-func (l Limit) check(c *ChainRules, grouped map[[2]string]bool) error {
+func (l Limit) check(c chainView, grouped map[[2]string]bool) error {
 	a, known := c.assetNamed(l.Asset)
 	switch {
 	case !known:
@@ -308,13 +298,6 @@ func isWord(s string, limit int) bool {
 
 // isAddress accepts what could be an address, and cannot be taken for a symbol or a group.
 func isAddress(s string) bool { return len(s) > maxSymbol && isWord(s, maxDestination) }
-
-func chainName(id uint64) string {
-	if id == 0 {
-		return string(Bitcoin)
-	}
-	return fmt.Sprintf("chain %d", id)
-}
 
 func (a Approvers) group() string { return cmp.Or(a.Group, CustodiansGroup) }
 

@@ -12,12 +12,12 @@ import (
 type SignTransfer struct {
 	Name     KeyName  `cbor:"1,keyasint,omitempty"`
 	Transfer Transfer `cbor:"2,keyasint,omitzero"`
-	// Consumes names what the chain lets only one transaction use: a chain, a sender and a nonce; each input of a Bitcoin transaction;
-	// or the digest of a message.
+	// Consumes names what the chain lets only one transaction use: a chain, a sender and a nonce; each input; or, for a message
+	// and for a family without either, a digest of what is signed.
 	Consumes     []string     `cbor:"3,keyasint,omitempty"`
 	Fee          Units        `cbor:"4,keyasint,omitempty"` // the highest that it can pay
 	Size         uint32       `cbor:"5,keyasint,omitempty"` // of a transaction in bytes; 0 for a message
-	Nonce        *uint64      `cbor:"6,keyasint,omitempty"` // of an Ethereum transaction
+	Nonce        *uint64      `cbor:"6,keyasint,omitempty"` // of a transaction that has one
 	Address      uint32       `cbor:"7,keyasint,omitempty"` // the highest index among the wallet's own addresses in it
 	ID           string       `cbor:"8,keyasint,omitempty"` // the transaction's hash or id, or the message's digest
 	Confirmation Confirmation `cbor:"9,keyasint,omitzero"`

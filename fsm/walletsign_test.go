@@ -428,7 +428,7 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 	x := newExchange(t, draw())
 	for round := range 60 {
 		was, next := draw(), draw()
-		for next.Loosens(&was) != "" {
+		for next.Loosens(&was, fsm.Bitcoin) != "" {
 			next = draw()
 		}
 		tightened, kept := fmt.Sprint("tightened", round), fmt.Sprint("kept", round)

@@ -17,8 +17,19 @@ type ChildInput struct {
 	Digest  [32]byte
 }
 
-// Plain reports whether an ordinary ECDSA signature by the key itself answers in, so that any token can make it.
-func (in ChildInput) Plain() bool { return len(in.Path) == 0 && !in.Taproot }
+// WalletInput asks for one signature of a wallet, on any curve.
+type WalletInput struct {
+	Plain SignInput   // an ordinary signature by the wallet's key itself, which any token with the algorithm can make
+	Child *ChildInput // if it is set, Plain is not used
+}
+
+// ForWallet asks for an ordinary ECDSA signature if that answers in, so that any token can make it.
+func (in ChildInput) ForWallet() WalletInput {
+	if len(in.Path) == 0 && !in.Taproot {
+		return WalletInput{Plain: SignInput{Scheme: SchemeECDSASHA256Recoverable, Prehashed: true, Digest: in.Digest[:]}}
+	}
+	return WalletInput{Child: &in}
+}
 
 // Validate returns ErrInput for a path that is too long, or that leads to a key which the xpub does not show.
 func (in ChildInput) Validate() error {

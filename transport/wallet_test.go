@@ -135,7 +135,9 @@ func TestOnlyAConfirmedBackupEndsAWalletsWarning(t *testing.T) {
 // importWallet imports a key in PKCS #8, as an HD wallet if it has an xpub.
 func importWallet(t *testing.T, api *client.Client, name string, key []byte, xpub string) *vaultpb.Wallet {
 	t.Helper()
-	algorithm := string(wallet.Spec{Chain: fsm.Ethereum, HD: xpub != ""}.Algorithm())
+	_, plan, err := wallet.Spec{Chain: fsm.Ethereum, XPub: xpub}.Plan()
+	must(t, err)
+	algorithm := string(plan.Algorithm)
 	made, err := api.CreateImportKey(t.Context(), &vaultpb.CreateImportKeyRequest{Name: name, Algorithm: algorithm, Form: "ecdh"})
 	must(t, err)
 	block, _ := pem.Decode([]byte(made.GetPublicKey()))

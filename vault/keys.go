@@ -106,17 +106,25 @@ func sorted(labels []fsm.Label) []fsm.Label {
 
 // mayCreate refuses early what the state machine would refuse later, before the HSM works for a stranger.
 func (ks *Keys) mayCreate(ctx context.Context, c policy.Principal, a fsm.Action, n NewKey) error {
-	if err := ks.plane.Authorize(ctx, c, a, ks.plane.State().Concerned(n.command("", fsm.Material{}))); err != nil {
+	if err := ks.mayName(ctx, c, a, n); err != nil {
 		return err
-	}
-	if err := fsm.ValidKeyName(string(n.Name)); err != nil {
-		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
 	if err := tang.CheckNetworks(n.Tang); err != nil {
 		return err
 	}
 	if !n.Algorithm.Known() {
 		return fmt.Errorf("%w: unknown algorithm %q; known are %v", control.ErrInvalid, n.Algorithm, hsm.Algorithms())
+	}
+	return nil
+}
+
+// mayName is the part of mayCreate that holds whatever the key's algorithm is.
+func (ks *Keys) mayName(ctx context.Context, c policy.Principal, a fsm.Action, n NewKey) error {
+	if err := ks.plane.Authorize(ctx, c, a, ks.plane.State().Concerned(n.command("", fsm.Material{}))); err != nil {
+		return err
+	}
+	if err := fsm.ValidKeyName(string(n.Name)); err != nil {
+		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
 	return nil
 }

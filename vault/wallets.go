@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/wallet"
 )
@@ -19,9 +21,10 @@ func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.Req
 	if imports {
 		action = importAction
 	}
-	spec, invalid := spec.Normal(imports)
-	n.Algorithm, n.Labels = spec.Algorithm(), sorted(ks.plane.State().NormalLabels(n.Labels))
-	err := cmp.Or(ks.mayCreate(ctx, c, action, n), invalid) // who asks comes first, and both before an import key is spent
+	spec, algorithm, invalid := spec.Normal(imports)
+	n.Algorithm, n.Labels = algorithm, sorted(ks.plane.State().NormalLabels(n.Labels))
+	// Who asks comes first, and all of this comes before an import key is spent.
+	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, ks.admitsChain(spec.Chain))
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -45,4 +48,13 @@ func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.Req
 		cmd = fsm.ImportKey{Key: create, ImportKey: made.From}
 	}
 	return ks.plane.Write(ctx, c, id, []any{n, spec, importKey, sha256.Sum256(wrapped)}, cmd)
+}
+
+// admitsChain says which feature level a chain needs, where fsm must answer like the releases that do not know it. The level that wallets
+// need as such is checked with the command.
+func (ks *Keys) admitsChain(f fsm.Family) error {
+	if s := ks.plane.State(); !slices.Contains(fsm.Families(s.FeatureLevel()), f) {
+		return control.Refusal(s.Requires(f.Level(), "a wallet for "+string(f)))
+	}
+	return nil
 }

@@ -1,10 +1,13 @@
 package soft_test
 
 import (
+	"bytes"
+	"crypto/ed25519"
 	"errors"
 	"testing"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/k256"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/soft"
 )
@@ -43,7 +46,11 @@ func TestOnlyAnHDKeySignsAsItsUnhardenedChildren(t *testing.T) {
 func TestRecoveryNeedsTheMasterAndAnIntactWalletKey(t *testing.T) {
 	token, m := unsealed(t)
 	k := generated(t, token, m, hsm.BIP32Secp256k1)
-	key, err := soft.RecoverSecp256k1(m, k)
+	scalar, err := soft.RecoverWalletKey(m, k)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := k256.NewPrivateKey(scalar)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,11 +58,16 @@ func TestRecoveryNeedsTheMasterAndAnIntactWalletKey(t *testing.T) {
 	if err := hsm.Verify(hsm.BIP32Secp256k1, in, k.Binding.PublicKey, key.Sign([32]byte(in.SHA256())).DER()); err != nil {
 		t.Errorf("the recovered key is another one: %v", err)
 	}
+	edwards := generated(t, token, m, hsm.Ed25519)
+	seed, err := soft.RecoverWalletKey(m, edwards)
+	if err != nil || !bytes.HasSuffix(edwards.Binding.PublicKey, ed25519.NewKeyFromSeed(seed)[ed25519.SeedSize:]) {
+		t.Errorf("the recovered Ed25519 key is another one: %v", err)
+	}
 	k.Binding.KeyID = "another"
-	if _, err := soft.RecoverSecp256k1(m, k); !errors.Is(err, hsm.ErrWrappedKey) {
+	if _, err := soft.RecoverWalletKey(m, k); !errors.Is(err, hsm.ErrWrappedKey) {
 		t.Errorf("under another binding: %v", err)
 	}
-	if _, err := soft.RecoverSecp256k1(m, generated(t, token, m, hsm.ECDSAP256)); !errors.Is(err, hsm.ErrUnsupported) {
+	if _, err := soft.RecoverWalletKey(m, generated(t, token, m, hsm.ECDSAP256)); !errors.Is(err, hsm.ErrUnsupported) {
 		t.Errorf("a key on P-256: %v", err)
 	}
 }

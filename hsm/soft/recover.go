@@ -5,14 +5,14 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/hsm/k256"
 )
 
-// RecoverSecp256k1 unwraps a wallet's key for custodians who have reconstructed the master outside any token, whichever backend made
-// the key. A node cannot call it, because its tokens never return a master. The caller wipes the key.
-func RecoverSecp256k1(m *hsm.Master, k hsm.WrappedKey) (*k256.PrivateKey, error) {
+// RecoverWalletKey unwraps a wallet's key for custodians who have reconstructed the master outside any token, whichever backend made
+// the key. A node cannot call it, because its tokens never return a master. It returns the scalar of a secp256k1 key, or the seed of an
+// Ed25519 key, which the caller wipes.
+func RecoverWalletKey(m *hsm.Master, k hsm.WrappedKey) ([]byte, error) {
 	a := algorithms[k.Binding.Algorithm]
-	if !a.curve.Equal(oidSecp256k1) {
+	if !a.curve.Equal(oidSecp256k1) && k.Binding.Algorithm != hsm.Ed25519 {
 		return nil, fmt.Errorf("%w: recovering a key for %s", hsm.ErrUnsupported, k.Binding.Algorithm)
 	}
 	r := new(region)
@@ -31,5 +31,5 @@ func RecoverSecp256k1(m *hsm.Master, k hsm.WrappedKey) (*k256.PrivateKey, error)
 	if err != nil || !bytes.HasSuffix(k.Binding.PublicKey, public) {
 		return nil, errMaterial
 	}
-	return k256.NewPrivateKey(scalar)
+	return bytes.Clone(scalar), nil
 }

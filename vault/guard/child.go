@@ -8,14 +8,14 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// SignChild makes a wallet's signature with a key that Use has lent. A plain one works on every token.
-func SignChild(ctx context.Context, k Key, in hsm.ChildInput) ([]byte, error) {
-	if in.Plain() {
-		return k.Sign(ctx, hsm.SignInput{Scheme: hsm.SchemeECDSASHA256Recoverable, Prehashed: true, Digest: in.Digest[:]})
+// SignForWallet makes a wallet's signature with a key that Use has lent.
+func SignForWallet(ctx context.Context, k Key, in hsm.WalletInput) ([]byte, error) {
+	if in.Child == nil {
+		return k.Sign(ctx, in.Plain)
 	}
 	signer, ok := k.(keyuse.ChildSigner)
 	if !ok {
 		return nil, fmt.Errorf("%w: HD and Taproot wallets need a soft token", hsm.ErrUnsupported)
 	}
-	return signer.SignChild(ctx, in)
+	return signer.SignChild(ctx, *in.Child)
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/k256"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
 
 func must[T any](v T, err error) T {
@@ -29,11 +31,18 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func hdAccount(chain fsm.Family) account {
+type keyedAccount struct {
+	account
+	keys *hd.Account
+}
+
+func hdAccount(family fsm.Family) keyedAccount {
 	key := must(k256.NewPrivateKey(bytes.Repeat([]byte{7}, k256.Size)))
 	public := must(hsm.MarshalPublicKey(hsm.BIP32Secp256k1, key.PublicKey()))
-	made := must(must(Spec{Chain: chain, HD: true, Rules: fsm.WalletRules{Period: time.Hour}}.Normal(false)).For(public))
-	return must(newAccount(made.Account, public, made.Rules.Addresses))
+	spec, _, err := Spec{Chain: family, HD: true, Rules: fsm.WalletRules{Period: time.Hour}}.Normal(false)
+	made := must(must(spec, err).For(public))
+	keys := must(hd.NewAccount(public, made.Account.Extended, made.Rules.Addresses))
+	return keyedAccount{must(newAccount(made.Account, public, made.Rules.Addresses)), keys}
 }
 
 // output pays to an address, or to the wallet's own at a path.
@@ -44,7 +53,7 @@ type output struct {
 }
 
 // psbt spends 100,000 satoshis from the address 0/2.
-func (a account) psbt(outputs ...output) []byte {
+func (a keyedAccount) psbt(outputs ...output) []byte {
 	script := func(o output) []byte {
 		if o.path != nil {
 			o.address = must(a.address(fmt.Sprintf("%d/%d", o.path[0], o.path[1]))).Address
@@ -86,7 +95,7 @@ func (a account) psbt(outputs ...output) []byte {
 func TestAFeeBumpOfAPSBTIsTheSameTransfer(t *testing.T) {
 	a := hdAccount(fsm.Bitcoin)
 	decode := func(outputs ...output) fsm.SignTransfer {
-		return must(a.decode("hot", Request{PSBT: a.psbt(outputs...)})).command
+		return must(a.decode("hot", Request{PSBT: a.psbt(outputs...)})).Command
 	}
 	paid, swept := output{address: "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", amount: 50_000}, output{path: []uint32{0, 9}, amount: 10_000}
 	first := decode(paid, swept, output{path: []uint32{1, 4}, amount: 39_000})
@@ -119,12 +128,12 @@ func safeMessage(operation int) []byte {
 
 func TestApproversOfASafeGetItsInnerPayment(t *testing.T) {
 	a := hdAccount(fsm.Ethereum)
-	first := must(a.decode("hot", Request{TypedData: safeMessage(0)})).command
+	first := must(a.decode("hot", Request{TypedData: safeMessage(0)})).Command
 	got, want := first.Transfer, []fsm.Payment{{Token: token, To: payee, Amount: "77"}}
 	if got.Kind != fsm.KindSafe || got.Contract != safe || len(got.Payments) != 0 || !slices.Equal(got.Inner, want) || len(got.Data) != 32 {
 		t.Errorf("%+v", got)
 	}
-	if other := must(a.decode("hot", Request{TypedData: safeMessage(0), Path: "0/1"})).command; slices.Equal(other.Consumes, first.Consumes) {
+	if other := must(a.decode("hot", Request{TypedData: safeMessage(0), Path: "0/1"})).Command; slices.Equal(other.Consumes, first.Consumes) {
 		t.Error("the signatures of two addresses count as one")
 	}
 }
@@ -170,4 +179,21 @@ func FuzzPlainSignature(f *testing.F) {
 			t.Errorf("%x became %x", signature, plain)
 		}
 	})
+}
+
+// careless is an account whose decoder gives every transaction the same nonce.
+type careless struct{ chain.Account }
+
+func (careless) Decode(r Request) (chain.Decoded, error) {
+	inputs := []hsm.WalletInput{{Plain: hsm.SignInput{Message: r.Transaction}}}
+	return chain.Decoded{Command: fsm.SignTransfer{Consumes: []string{"0"}}, Inputs: inputs}, nil
+}
+
+func TestWithoutANonceOnlyTheSameBytesCountOnce(t *testing.T) {
+	consumes := func(transaction string) []string {
+		return must(account{careless{}, "plain"}.decode("hot", Request{Transaction: []byte(transaction)})).Command.Consumes
+	}
+	if first, repeat, other := consumes("a"), consumes("a"), consumes("b"); !slices.Equal(first, repeat) || slices.Equal(first, other) {
+		t.Errorf("a transaction consumes %v, its repeat %v, and another one %v", first, repeat, other)
+	}
 }

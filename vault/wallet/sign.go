@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 )
 
 // maxTries bounds how often a request is decided again because the rules changed while it was signed.
@@ -17,7 +18,7 @@ const maxTries = 3
 
 // job is a decoded request, and what the rules of one state say of it.
 type job struct {
-	decoded
+	chain.Decoded
 	state      *fsm.State
 	use        guard.Request
 	assessment fsm.Assessment
@@ -36,25 +37,25 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err != nil {
 		return j, err
 	}
-	if err := r.check(); err != nil {
+	if err := explained(r.Check()); err != nil {
 		return j, err
 	}
-	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.size()), Rules: w.Revision}
+	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Revision}
 	a, err := k.account(w)
 	if err != nil {
 		return j, err
 	}
-	if j.decoded, err = a.decode(name, r); err == nil {
-		j.assessment = s.Wallets().Assess(&j.command, j.use.Op)
+	if j.Decoded, err = a.decode(name, r); err == nil {
+		j.assessment = s.Wallets().Assess(&j.Command, j.use.Op)
 	}
 	return j, err
 }
 
 func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (fsm.KeyName, error) {
-	if err := cmp.Or(policy.Identify(s, c), r.check()); err != nil {
+	if err := cmp.Or(policy.Identify(s, c), explained(r.Check())); err != nil {
 		return "", err
 	}
-	sender, err := r.sender()
+	sender, err := senderOf(r)
 	if err != nil {
 		return "", err
 	}
@@ -92,7 +93,7 @@ func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job,
 	if err := control.Refusal(j.assessment.Result); err != nil || j.assessment.Approval == "" {
 		return j, err
 	}
-	entry := fsm.Entry{Command: j.command.Command(j.use.Op), Actor: c.ID, Credential: c.Credential, Time: s.Time()}
+	entry := fsm.Entry{Command: j.Command.Command(j.use.Op), Actor: c.ID, Credential: c.Credential, Time: s.Time()}
 	if result, logged := s.Preview(entry); !logged { // its request is open already, and still waits
 		return j, control.Refusal(result)
 	}
@@ -121,17 +122,17 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 // sign commits inside the guard's use, so that the guard's deciding check comes after the commit.
 func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, _ guard.Selected) (err error) {
-		signatures := make([][]byte, len(j.inputs))
-		for i, in := range j.inputs {
-			if signatures[i], err = guard.SignChild(ctx, key, in); err != nil {
+		signatures := make([][]byte, len(j.Inputs))
+		for i, in := range j.Inputs {
+			if signatures[i], err = guard.SignForWallet(ctx, key, in); err != nil {
 				return err
 			}
 		}
-		if signed, err = j.assemble(signatures); err != nil {
+		if signed, err = j.Assemble(signatures); err != nil {
 			return err
 		}
-		j.command.ID = signed.ID
-		_, err = k.plane.WriteRepeatable(ctx, j.use.Caller, j.command.Command(j.use.Op))
+		j.Command.ID = signed.ID
+		_, err = k.plane.WriteRepeatable(ctx, j.use.Caller, j.Command.Command(j.use.Op))
 		return err
 	})
 	if err != nil {
@@ -171,7 +172,7 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 	}
 	e := Explanation{Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied()}
 	if r.Withdrawal != "" {
-		e.ConfirmationText = j.command.Transfer.ConfirmationText(s.ClusterID(), j.use.Name, r.Confirmation.IssuedAt)
+		e.ConfirmationText = j.Command.Transfer.ConfirmationText(s.ClusterID(), j.use.Name, r.Confirmation.IssuedAt)
 	}
 	return e, nil
 }

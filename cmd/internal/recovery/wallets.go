@@ -1,22 +1,20 @@
 package recovery
 
 import (
-	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/hsm/k256"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/epoch"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
-	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -28,13 +26,13 @@ type RecoveredWallet struct {
 	Address string      `json:"address"` // of an HD wallet: at the path 0/0
 }
 
-// walletSecrets is one wallet in the file.
+// walletSecrets is one wallet in the file, with its chain.Secrets.
 type walletSecrets struct {
 	RecoveredWallet
-	Keys        []addressKey `json:"keys,omitempty"`        // Ethereum
-	XPrv        string       `json:"xprv,omitempty"`        // Ethereum, HD: the account's
-	Descriptors []string     `json:"descriptors,omitempty"` // Bitcoin
-	Electrum    string       `json:"electrum,omitempty"`    // Bitcoin, P2WPKH
+	Keys        []addressKey `json:"keys,omitempty"`
+	XPrv        string       `json:"xprv,omitempty"`
+	Descriptors []string     `json:"descriptors,omitempty"`
+	Electrum    string       `json:"electrum,omitempty"`
 }
 
 type addressKey struct {
@@ -58,8 +56,8 @@ func (r *Restoration) RequestWallets(names []fsm.KeyName, reason, out string) (e
 	return r.Request(reason, false, true, out)
 }
 
-// RecoverWallets writes the private keys of the requested wallets to the new file out. An Ethereum HD wallet gets the keys at the
-// given paths besides its xprv. After a failure the answers stay usable, so that a full disk does not cost another ceremony. After
+// RecoverWallets writes the private keys of the requested wallets to the new file out. The paths are those of
+// chain.Account.Recover. After a failure the answers stay usable, so that a full disk does not cost another ceremony. After
 // success this machine can no longer open them.
 func (r *Restoration) RecoverWallets(names []fsm.KeyName, paths []hd.Path, files []string, out string) ([]RecoveredWallet, error) {
 	state, master, err := r.openForWallets(names, files)
@@ -121,8 +119,8 @@ func (r *Restoration) openForWallets(names []fsm.KeyName, files []string) (state
 
 func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths []hd.Path) (walletSecrets, error) {
 	key, _ := state.Key(name)
-	wallet := state.Wallets().Of(name)
-	if wallet == nil || len(key.Versions) == 0 || len(key.Versions[0].Blob) == 0 {
+	stored := state.Wallets().Of(name)
+	if stored == nil || len(key.Versions) == 0 || len(key.Versions[0].Blob) == 0 {
 		return walletSecrets{}, kind.New(kind.NotFound, fmt.Sprintf("the backup has no wallet %q, or its key was already destroyed", name),
 			map[string]string{kind.MetaTry: "the same answers without this name, or a new request"})
 	}
@@ -131,63 +129,43 @@ func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths
 	if err != nil {
 		return walletSecrets{}, fmt.Errorf("wallet %s: %w", name, err)
 	}
-	defer private.Wipe()
+	defer clear(private)
+	c, err := wallet.ChainOf(stored.Account.Chain)
+	if err != nil {
+		return walletSecrets{}, err
+	}
 	// Every index is allowed: the declared range may have grown since the backup.
-	account, err := hd.NewAccount(version.PublicKey, wallet.Account.Extended, hd.Hardened)
+	account, err := c.Open(stored.Account, version.PublicKey, fsm.MaxAddresses)
 	if err != nil {
 		return walletSecrets{}, err
 	}
-	secret, err := account.WithSecret(private)
+	first, err := account.Address("")
 	if err != nil {
 		return walletSecrets{}, err
 	}
-	first, err := account.Child("")
-	if err != nil {
-		return walletSecrets{}, err
+	secrets, err := account.Recover(private, paths)
+	if errors.Is(err, hd.ErrInvalid) {
+		err = kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
-	w := walletSecrets{RecoveredWallet: RecoveredWallet{Wallet: name, Chain: string(wallet.Account.Chain)}}
-	if w.Chain == "bitcoin" {
-		coins := bitcoin.Wallet{Account: account, Network: bitcoin.Network(wallet.Account.Network), Script: bitcoin.Script(wallet.Account.Script)}
-		recovered, err := coins.Recover(secret)
-		w.Address, w.Descriptors, w.Electrum = coins.Address(first), recovered.Descriptors, recovered.Electrum
-		return w, err
+	w := walletSecrets{
+		RecoveredWallet: RecoveredWallet{Wallet: name, Chain: string(c.Family()), Address: first.Address},
+		XPrv:            secrets.XPrv, Descriptors: secrets.Descriptors, Electrum: secrets.Electrum,
 	}
-	w.Address = ethereum.AddressOf(first).String()
-	if account.HD() {
-		w.XPrv = secret.ExtendedPrivate(hd.XPrv)
+	for _, k := range secrets.Keys {
+		w.Keys = append(w.Keys, addressKey(k))
 	}
-	if !account.HD() || len(paths) == 0 {
-		paths = []hd.Path{first.Path}
-	}
-	w.Keys, err = addressKeys(secret, paths)
 	return w, err
 }
 
 // unwrapWallet also finds a key that a rotation of the master had not reached yet.
-func unwrapWallet(state *fsm.State, master *hsm.Master, k hsm.WrappedKey) (*k256.PrivateKey, error) {
+func unwrapWallet(state *fsm.State, master *hsm.Master, k hsm.WrappedKey) ([]byte, error) {
 	if k.Binding.Generation == master.Generation {
-		return soft.RecoverSecp256k1(master, k)
+		return soft.RecoverWalletKey(master, k)
 	}
 	former, err := ceremony.OpenFormer(master, state.Rotation().Former)
 	if err != nil {
 		return nil, fmt.Errorf("it is wrapped under the previous master key, which cannot be recovered: %w", err)
 	}
 	defer former.Wipe()
-	return soft.RecoverSecp256k1(former, k)
-}
-
-func addressKeys(secret hd.Secret, paths []hd.Path) (keys []addressKey, err error) {
-	for _, path := range paths {
-		child, err := secret.At(path)
-		if err != nil {
-			return nil, kind.New(kind.InvalidArgument, err.Error(), nil)
-		}
-		scalar, err := secret.Scalar(child)
-		if err != nil {
-			return nil, err
-		}
-		keys = append(keys, addressKey{child.Path.String(), ethereum.AddressOf(child).String(), hex.EncodeToString(scalar)})
-		clear(scalar)
-	}
-	return keys, nil
+	return soft.RecoverWalletKey(former, k)
 }

@@ -1,5 +1,5 @@
-// Package bitcoin decodes a PSBT that a Bitcoin wallet is asked to sign, and adds the signatures. It is pure: it knows no rules, secret
-// keys or chain.
+// Package bitcoin decodes a PSBT that a Bitcoin wallet is asked to sign, and adds the signatures. Chain is its adapter for
+// vault/wallet. It is pure: it knows no rules, and contacts no chain.
 //
 // It believes nothing that a PSBT claims. An input or output is the wallet's only if the wallet derives its script, and an amount counts
 // only if the previous transaction proves it or the signature commits to it. Every input must be the wallet's, so the fee is the

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/k256"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
 
@@ -222,11 +223,11 @@ func TestTheSignersChecks(t *testing.T) {
 		{ErrInvalid, "follow the last output", func(d *draft) { d.outputs = append(d.outputs, section{}) }},
 		{ErrInvalid, "only version 0", func(d *draft) { d.global = d.global.with(entry{[]byte{globalVersion}, []byte{2, 0, 0, 0}}) }},
 		{ErrInvalid, "the limit is", func(d *draft) { d.set(0, 0xfc, make([]byte, MaxPSBT)...) }},
-		{ErrRefused, "input 0: its sighash type is 0x02", func(d *draft) { d.set(0, inSighashType, 2, 0, 0, 0) }},
-		{ErrRefused, "input 0: its sighash type is 0x81", func(d *draft) { d.set(0, inSighashType, 0x81, 0, 0, 0) }},
-		{ErrRefused, "input 0: its sighash type is 0x00", func(d *draft) { d.set(0, inSighashType, 0, 0, 0, 0) }},
-		{ErrRefused, "input 1: it is not this wallet's", func(d *draft) { d.inputs[1] = d.inputs[0] }},
-		{ErrRefused, "output 0: its script has no address", func(d *draft) { d.tx.TxOut[0].PkScript = []byte{txscript.OP_RETURN} }},
+		{chain.ErrRefused, "input 0: its sighash type is 0x02", func(d *draft) { d.set(0, inSighashType, 2, 0, 0, 0) }},
+		{chain.ErrRefused, "input 0: its sighash type is 0x81", func(d *draft) { d.set(0, inSighashType, 0x81, 0, 0, 0) }},
+		{chain.ErrRefused, "input 0: its sighash type is 0x00", func(d *draft) { d.set(0, inSighashType, 0, 0, 0, 0) }},
+		{chain.ErrRefused, "input 1: it is not this wallet's", func(d *draft) { d.inputs[1] = d.inputs[0] }},
+		{chain.ErrRefused, "output 0: its script has no address", func(d *draft) { d.tx.TxOut[0].PkScript = []byte{txscript.OP_RETURN} }},
 	} {
 		d := h.draft()
 		c.spoil(d)
@@ -290,7 +291,7 @@ func FuzzPSBT(f *testing.F) {
 		h := holders[int(which)%len(holders)]
 		s, err := h.Decode(raw)
 		if err != nil {
-			if !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrRefused) {
+			if !errors.Is(err, ErrInvalid) && !errors.Is(err, chain.ErrRefused) {
 				t.Fatal(err)
 			}
 			return

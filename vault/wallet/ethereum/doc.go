@@ -1,5 +1,5 @@
-// Package ethereum decodes what an Ethereum wallet is asked to sign, and encodes the signed result. It is pure: it knows no rules,
-// keys or chain.
+// Package ethereum decodes what an Ethereum wallet is asked to sign, and encodes the signed result. Chain is its adapter for
+// vault/wallet. It is pure: it knows no rules, and contacts no chain.
 //
 // A digest is always computed from the decoded values, so the caller's rules see exactly what is signed. Decoders refuse unknown and
 // repeated fields, have size limits, and name the field in every error. They also refuse what no rule may allow, because it hands over

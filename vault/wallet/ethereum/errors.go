@@ -3,14 +3,12 @@ package ethereum
 import (
 	"errors"
 	"fmt"
+
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 )
 
-var (
-	// ErrInvalid reports input that is malformed or too large.
-	ErrInvalid = errors.New("invalid Ethereum request")
-	// ErrRefused reports a well-formed request that no wallet signs, whatever its rules say.
-	ErrRefused = errors.New("a wallet never signs this")
-)
+// ErrInvalid reports input that is malformed or too large.
+var ErrInvalid = errors.New("invalid Ethereum request")
 
 // invalid and refused take the arguments of fmt.Sprintf.
 func invalid(field, format string, args ...any) error {
@@ -18,5 +16,5 @@ func invalid(field, format string, args ...any) error {
 }
 
 func refused(field, format string, args ...any) error {
-	return fmt.Errorf("%w: %s: %s", ErrRefused, field, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: %s: %s", chain.ErrRefused, field, fmt.Sprintf(format, args...))
 }

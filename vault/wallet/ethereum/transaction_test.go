@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm/k256"
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 
@@ -157,10 +158,10 @@ func TestWhatNoRuleCanAllow(t *testing.T) {
 		calling(safe, exec(token, "d4d9bdcd"+words("1"), "0", "0")):   "approveHash",
 	} {
 		_, err := ethereum.ParseTransaction([]byte(text))
-		expectError(t, err, ethereum.ErrRefused, want)
+		expectError(t, err, chain.ErrRefused, want)
 	}
 	_, err := ethereum.MessageDigest(make([]byte, 32))
-	expectError(t, err, ethereum.ErrRefused, "32 bytes")
+	expectError(t, err, chain.ErrRefused, "32 bytes")
 }
 
 var calls = map[string]string{
@@ -204,7 +205,7 @@ func TestAddressesAndMethods(t *testing.T) {
 
 func checkRefusal(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, ethereum.ErrInvalid) && !errors.Is(err, ethereum.ErrRefused) || quote.Printable(err.Error()) != err.Error() {
+	if !errors.Is(err, ethereum.ErrInvalid) && !errors.Is(err, chain.ErrRefused) || quote.Printable(err.Error()) != err.Error() {
 		t.Fatalf("the error %q has no kind, or is not printable", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 
@@ -123,7 +124,7 @@ func TestBadTypedDataNamesItsField(t *testing.T) {
 		typed(`{"all":true}`, "PermitForAll: bool all"):                "cannot be counted",
 	} {
 		_, err := ethereum.ParseTypedData([]byte(text))
-		expectError(t, err, ethereum.ErrRefused, want)
+		expectError(t, err, chain.ErrRefused, want)
 	}
 }
 

@@ -48,7 +48,7 @@ func TestAPhraseGivesTheAccountThatOtherLibrariesDerive(t *testing.T) {
 		}
 		saved := "\ufeff " + strings.ToUpper(strings.ReplaceAll(words, " ", "\r\n")) + "\n"
 		key, spki, extended := imported(t, saved, "caf\u00e9")
-		secret := must(must(hd.NewAccount(spki, extended, 10)).WithSecret(key))
+		secret := must(must(hd.NewAccount(spki, extended, 10)).WithSecret(key.Bytes()))
 		if got := secret.ExtendedPrivate(hd.XPrv); got != want.String() || secret.XPub() != must(want.Neuter()).String() {
 			t.Errorf("%d bytes of entropy: the account is %s, want %s", size, got, want)
 		}
@@ -102,7 +102,7 @@ func TestAnExtendedKeyMustBelongToItsKey(t *testing.T) {
 	key, spki, extended := imported(t, phrase, "")
 	other, otherSPKI, _ := imported(t, phrase, "another")
 	account := must(hd.NewAccount(spki, extended, 1))
-	xprv := account.Origin() + must(account.WithSecret(key)).ExtendedPrivate(hd.XPrv)
+	xprv := account.Origin() + must(account.WithSecret(key.Bytes())).ExtendedPrivate(hd.XPrv)
 	for _, c := range []struct {
 		spki      []byte
 		extended  string
@@ -112,7 +112,7 @@ func TestAnExtendedKeyMustBelongToItsKey(t *testing.T) {
 			t.Errorf("%s with %d addresses: %v", c.extended, c.addresses, err)
 		}
 	}
-	if _, err := account.WithSecret(other); !errors.Is(err, hd.ErrInvalid) {
+	if _, err := account.WithSecret(other.Bytes()); !errors.Is(err, hd.ErrInvalid) {
 		t.Errorf("another private key: %v", err)
 	}
 	first, second := must(hd.Extend(spki, accountPath)), must(hd.Extend(spki, accountPath))

@@ -28,13 +28,21 @@ type Secret struct {
 	private *k256.PrivateKey
 }
 
-// WithSecret checks that a private key is the account's. The caller keeps and wipes the key.
-func (a *Account) WithSecret(key *k256.PrivateKey) (Secret, error) {
+// WithSecret checks that a scalar is the account's private key. The caller wipes the scalar and the result.
+func (a *Account) WithSecret(scalar []byte) (Secret, error) {
+	key, err := k256.NewPrivateKey(scalar)
+	if err != nil {
+		return Secret{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
 	if !bytes.Equal(key.CompressedPublicKey(), a.key.SerializeCompressed()) {
+		key.Wipe()
 		return Secret{}, fmt.Errorf("%w: the private key does not belong to the wallet", ErrInvalid)
 	}
 	return Secret{a, key}, nil
 }
+
+// Wipe overwrites the private key.
+func (s Secret) Wipe() { s.private.Wipe() }
 
 // ExtendedPrivate returns the xprv of an HD account, with the given version.
 func (s Secret) ExtendedPrivate(v Version) string {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wallet"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
 
@@ -56,7 +57,7 @@ func newWallet(e *cli.Env, use, short string, prepare func(context.Context, *cli
 	f.StringVar(&req.Description, "description", "", "description of the wallet")
 	listflag.LinesVar(f, &labels, "label", "`name=value`, repeatable; users=a,b lists who may use the wallet")
 	cli.Required(c, "chain", "rules")
-	cli.Complete(c, "chain", string(fsm.Ethereum), string(fsm.Bitcoin))
+	cli.Complete(c, "chain", wallet.Families()...)
 	cli.Complete(c, "network", "mainnet", "testnet", "signet", "regtest")
 	cli.Complete(c, "script", "p2wpkh", "taproot")
 	e.CompleteFlag(c, "class", cli.ClassNames)
@@ -80,16 +81,17 @@ func importCommand(e *cli.Env) *cobra.Command {
 	var from secretFiles
 	c, _ := newWallet(e, "import", "Import a wallet from a BIP-39 phrase or a private key",
 		func(ctx context.Context, c *client.Client, req *vaultpb.CreateWalletRequest) error {
-			spec, err := specOf(req, from.phrase != "")
+			spec := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript(), HD: from.phrase != ""}
+			keys, plan, err := spec.Plan()
 			if err != nil {
-				return err
+				return cli.BadArgument(err.Error(), "")
 			}
 			var key []byte
-			if key, req.Xpub, err = from.read(e, spec); err != nil {
+			if key, req.Xpub, err = from.read(e, keys, plan.AccountPath); err != nil {
 				return err
 			}
 			defer clear(key)
-			return wrap(ctx, c, req, string(spec.Algorithm()), key)
+			return wrap(ctx, c, req, string(plan.Algorithm), key)
 		})
 	c.Long = `Import a wallet. A phrase gives an HD wallet, and a private key a wallet with one address. The command wraps the key to a
 one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind anyone who still has the
@@ -106,26 +108,17 @@ phrase or the key.`
 	return c
 }
 
-// specOf tells the algorithm and the account's path of a request.
-func specOf(req *vaultpb.CreateWalletRequest, hd bool) (wallet.Spec, error) {
-	spec, err := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript(), HD: hd}.WithDefaults()
-	if err != nil {
-		return spec, cli.BadArgument(err.Error(), "")
-	}
-	return spec, nil
-}
-
 // read returns the private key in PKCS #8, and the xpub of an HD wallet.
-func (f secretFiles) read(e *cli.Env, spec wallet.Spec) (key []byte, xpub string, err error) {
+func (f secretFiles) read(e *cli.Env, keys chain.Keys, account hd.Path) (key []byte, xpub string, err error) {
 	secret, err := readSecret(e, cmp.Or(f.phrase, f.key))
 	if err != nil {
 		return nil, "", err
 	}
 	defer clear(secret)
 	if f.key != "" {
-		key, err = keyFromHex(secret)
+		key, err = keyFromHex(keys, secret)
 	} else {
-		key, xpub, err = f.fromPhrase(e, secret, spec)
+		key, xpub, err = f.fromPhrase(e, keys, secret, account)
 	}
 	if errors.Is(err, hd.ErrInvalid) {
 		err = cli.BadArgument(err.Error(), "")
@@ -133,7 +126,7 @@ func (f secretFiles) read(e *cli.Env, spec wallet.Spec) (key []byte, xpub string
 	return key, xpub, err
 }
 
-func (f secretFiles) fromPhrase(e *cli.Env, phrase []byte, spec wallet.Spec) (key []byte, xpub string, err error) {
+func (f secretFiles) fromPhrase(e *cli.Env, keys chain.Keys, phrase []byte, path hd.Path) (key []byte, xpub string, err error) {
 	var passphrase []byte
 	if f.passphrase != "" {
 		if passphrase, err = readSecret(e, f.passphrase); err != nil {
@@ -144,13 +137,12 @@ func (f secretFiles) fromPhrase(e *cli.Env, phrase []byte, spec wallet.Spec) (ke
 			return nil, "", cli.BadArgument("the passphrase is empty", "without --passphrase-file, if the phrase has none")
 		}
 	}
-	path := spec.AccountPath()
 	if f.path != "" {
 		if path, err = hd.ParsePath(f.path); err != nil {
 			return nil, "", err
 		}
 	}
-	return hd.FromPhrase(phrase, passphrase, path)
+	return keys.FromPhrase(phrase, passphrase, path)
 }
 
 func readSecret(e *cli.Env, path string) ([]byte, error) {
@@ -161,13 +153,13 @@ func readSecret(e *cli.Env, path string) ([]byte, error) {
 	return textfile.Secret(file), err
 }
 
-func keyFromHex(text []byte) ([]byte, error) {
+func keyFromHex(keys chain.Keys, text []byte) ([]byte, error) {
 	scalar := make([]byte, 32)
 	defer clear(scalar)
 	digits := bytes.TrimPrefix(bytes.TrimSpace(text), []byte("0x"))
 	if len(digits) == hex.EncodedLen(len(scalar)) {
 		if _, err := hex.Decode(scalar, digits); err == nil { // its error would quote a part of the secret
-			return hd.PKCS8(scalar)
+			return keys.PKCS8(scalar)
 		}
 	}
 	return nil, cli.BadArgument("the file does not hold a private key as 64 hexadecimal digits", "--phrase-file, for a BIP-39 phrase")

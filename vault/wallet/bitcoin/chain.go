@@ -1,0 +1,61 @@
+package bitcoin
+
+import (
+	"cmp"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+)
+
+// Chain implements chain.Chain.
+type Chain struct{ hd.BIP32 }
+
+// Family implements chain.Chain.
+func (Chain) Family() fsm.Family { return fsm.Bitcoin }
+
+// Plan implements chain.Chain. The defaults are mainnet and P2WPKH. Taproot signs with a tweaked key, so it derives like an HD wallet.
+func (Chain) Plan(o chain.Options) (chain.Plan, error) {
+	network, err := ParseNetwork(cmp.Or(o.Network, string(Mainnet)))
+	script, scriptErr := ParseScript(cmp.Or(o.Script, string(P2WPKH)))
+	return chain.Plan{
+		Network: string(network), Script: string(script), AccountPath: AccountPath(network, script),
+		Algorithm: hd.Algorithm(o.HD || script == Taproot),
+	}, cmp.Or(err, scriptErr)
+}
+
+// Open implements chain.Chain.
+func (Chain) Open(a fsm.Account, publicKey []byte, addresses uint32) (chain.Account, error) {
+	keys, err := hd.NewAccount(publicKey, a.Extended, addresses)
+	return account{Wallet{Account: keys, Network: Network(a.Network), Script: Script(a.Script)}}, err
+}
+
+// ParseAddress implements chain.Chain.
+func (Chain) ParseAddress(network, text string) (string, error) {
+	return ParseAddress(Network(network), text)
+}
+
+type account struct{ wallet Wallet }
+
+// Address implements chain.Account.
+func (a account) Address(path string) (chain.Address, error) {
+	w := a.wallet
+	child, err := w.Account.Child(path)
+	if err != nil {
+		return chain.Address{}, err
+	}
+	return chain.Address{
+		Address: w.Address(child), Path: child.Path.String(), XPub: w.XPub(), Descriptors: w.Descriptors(), ElectrumKey: w.ElectrumKey(),
+	}, nil
+}
+
+// Recover implements chain.Account. The descriptors cover every path.
+func (a account) Recover(private []byte, _ []hd.Path) (chain.Secrets, error) {
+	secret, err := a.wallet.Account.WithSecret(private)
+	if err != nil {
+		return chain.Secrets{}, err
+	}
+	defer secret.Wipe()
+	recovered, err := a.wallet.Recover(secret)
+	return chain.Secrets{Descriptors: recovered.Descriptors, Electrum: recovered.Electrum}, err
+}

@@ -1,0 +1,62 @@
+package chain
+
+import (
+	"errors"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+)
+
+// Request has exactly one of Transaction, TypedData, Message and PSBT. A chain refuses the forms and the fields that it does not use.
+type Request struct {
+	Name                                  fsm.KeyName // empty: the wallet whose first address is the sender, see SenderFinder
+	Transaction, TypedData, Message, PSBT []byte
+
+	From   string // the sender, which is checked; empty: as the transaction or the path says
+	Path   string // of the sender in an HD wallet
+	ToPath string // of the recipient, if it is the wallet's own
+
+	Withdrawal   string
+	Confirmation fsm.Confirmation
+}
+
+// Size is the number of bytes to decode.
+func (r Request) Size() int {
+	return len(r.Transaction) + len(r.TypedData) + len(r.Message) + len(r.PSBT)
+}
+
+// Check refuses a request that is malformed for every chain.
+func (r Request) Check() error {
+	if given := max(len(r.Transaction), len(r.TypedData), len(r.Message), len(r.PSBT)); given == 0 || given != r.Size() {
+		return errors.New("give exactly one of transaction, typed_data, message and psbt")
+	}
+	if len(r.PSBT) > 0 && r.From+r.Path+r.ToPath != "" {
+		return errors.New("from, path and to_path are for Ethereum; a PSBT has its own paths")
+	}
+	return nil
+}
+
+// Decoded is a request as the state machine judges it, and how it is signed.
+type Decoded struct {
+	// Command has what the chain knows: Transfer, Fee, Size, Address and, if fsm.Family.Replaces, Consumes and Nonce. An approval covers
+	// only the Transfer, so leave out of it what changes on a retry, such as the fee or a recent block.
+	Command fsm.SignTransfer
+	Inputs  []hsm.WalletInput
+	// Assemble takes one signature for each input.
+	Assemble func(signatures [][]byte) (Signed, error)
+}
+
+// Reaches notes that the transaction involves one of the wallet's own addresses.
+func (d *Decoded) Reaches(path hd.Path) {
+	if len(path) > 0 {
+		d.Command.Address = max(d.Command.Address, path[len(path)-1])
+	}
+}
+
+// Signed is a transaction that is ready to broadcast, or the signature of a message.
+type Signed struct {
+	ID                           string // the transaction's hash or id, or the message's digest
+	Transaction, Signature, PSBT []byte
+	Index                        uint64 // of the state that released it; a chain leaves it zero
+}

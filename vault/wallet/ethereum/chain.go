@@ -1,0 +1,108 @@
+package ethereum
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
+	"github.com/conclave-vault/conclave/vault/wallet/hd"
+)
+
+// Chain implements chain.Chain for Ethereum, and for every chain with its transactions.
+type Chain struct{ hd.BIP32 }
+
+var (
+	_ chain.SenderFinder = Chain{}
+	_ chain.MethodParser = Chain{}
+)
+
+// Family implements chain.Chain.
+func (Chain) Family() fsm.Family { return fsm.Ethereum }
+
+// Plan implements chain.Chain.
+func (Chain) Plan(o chain.Options) (chain.Plan, error) {
+	if o.Network+o.Script != "" {
+		return chain.Plan{}, errors.New("network and script are for Bitcoin; the rules of an Ethereum wallet name its chains by chain_id")
+	}
+	return chain.Plan{Algorithm: hd.Algorithm(o.HD), AccountPath: AccountPath}, nil
+}
+
+// Open implements chain.Chain.
+func (Chain) Open(a fsm.Account, publicKey []byte, addresses uint32) (chain.Account, error) {
+	keys, err := hd.NewAccount(publicKey, a.Extended, addresses)
+	return account{keys}, err
+}
+
+// ParseAddress implements chain.Chain.
+func (Chain) ParseAddress(_, text string) (string, error) {
+	address, err := ParseAddress(text)
+	return spelled(address), err
+}
+
+// spelled is an address in the state and in a confirmation: in lower case, which takes no Keccak to write.
+func spelled(a Address) string { return fmt.Sprintf("0x%x", a[:]) }
+
+// ParseMethod implements chain.MethodParser.
+func (Chain) ParseMethod(text string) (string, error) { return ParseMethod(text) }
+
+// Sender implements chain.SenderFinder.
+func (Chain) Sender(r chain.Request) (string, error) {
+	if r.From != "" {
+		from, err := ParseAddress(r.From)
+		return from.String(), err
+	}
+	if len(r.Transaction) == 0 {
+		return "", nil
+	}
+	t, err := ParseTransaction(r.Transaction)
+	if err != nil || t.From == nil {
+		return "", err
+	}
+	return t.From.String(), nil
+}
+
+type account struct{ keys *hd.Account }
+
+// Address implements chain.Account.
+func (a account) Address(path string) (chain.Address, error) {
+	child, err := a.keys.Child(path)
+	if err != nil {
+		return chain.Address{}, err
+	}
+	return chain.Address{Address: AddressOf(child).String(), Path: child.Path.String(), XPub: a.keys.XPub()}, nil
+}
+
+// Recover implements chain.Account. Without paths, it writes the key of the first address.
+func (a account) Recover(private []byte, paths []hd.Path) (all chain.Secrets, _ error) {
+	secret, err := a.keys.WithSecret(private)
+	if err != nil {
+		return all, err
+	}
+	defer secret.Wipe()
+	if a.keys.HD() {
+		all.XPrv = secret.ExtendedPrivate(hd.XPrv)
+	}
+	if !a.keys.HD() || len(paths) == 0 {
+		first, err := a.keys.Child("")
+		if err != nil {
+			return chain.Secrets{}, err
+		}
+		paths = []hd.Path{first.Path}
+	}
+	for _, path := range paths {
+		child, err := secret.At(path)
+		if err != nil {
+			return chain.Secrets{}, err
+		}
+		scalar, err := secret.Scalar(child)
+		if err != nil {
+			return chain.Secrets{}, err
+		}
+		key := chain.AddressKey{Path: child.Path.String(), Address: AddressOf(child).String(), PrivateKey: hex.EncodeToString(scalar)}
+		all.Keys = append(all.Keys, key)
+		clear(scalar)
+	}
+	return all, nil
+}
