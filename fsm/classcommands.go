@@ -395,11 +395,10 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 		if c.HardwareOnly && v.MadeInSoftware && !s.cluster.Dev {
 			add(v.Version, "hardware_only", "its material was generated in an HSM token without a hardware boundary")
 		}
-		if k.Object != nil {
-			if !c.Export {
-				add(v.Version, "export", "it is a KMIP object, which is handed out to clients")
-			}
-		} else if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() && k.Wallet == "" &&
+		if kind := k.Kind(); kind.HandedOut() && !c.Export {
+			add(v.Version, "export", "it is "+kind.Noun+", which is handed out to clients")
+		}
+		if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() && k.Kind().ClassPeriods &&
 			(v.State == StateActive || v.State == StateSuspended) && !end.After(now) {
 			add(v.Version, "originator_period", "it ended at "+stamp(end)+
 				", and the version would be deactivated immediately and permanently: choose a longer period, or deactivate it first (conclave key "+

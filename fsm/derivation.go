@@ -17,11 +17,8 @@ const DerivesKeys = "derive-key"
 
 // checkDerivation refuses a derived key that some node could not use, because clients may call any node.
 func (c CreateKey) checkDerivation(x *execution) error {
-	switch {
-	case c.Derivation == DerivationNone:
-		return nil
-	case c.Derivation > DerivationConvergent || !BoundsInvocations(c.Algorithm):
-		return invalid("only AES keys can be derived or convergent")
+	if err := c.validDerivation(); err != nil || c.Derivation == DerivationNone {
+		return err
 	}
 	for _, n := range x.state.nodes.Values() {
 		derives := slices.ContainsFunc(n.Device.Capabilities, func(can Capability) bool {
@@ -35,34 +32,19 @@ func (c CreateKey) checkDerivation(x *execution) error {
 	return nil
 }
 
+func (c CreateKey) validDerivation() error {
+	if c.Derivation > DerivationConvergent || c.Derivation != DerivationNone && !BoundsInvocations(c.Algorithm) {
+		return invalid("only AES keys can be derived or convergent")
+	}
+	return nil
+}
+
 // checkNoRotation allows NoRotation only where another holder of the key makes its versions.
 func (c CreateKey) checkNoRotation(from origin) error {
 	if c.NoRotation && from.importKey == "" {
 		return invalid("only a key that is imported with its private or secret key can forbid rotation")
 	}
 	return Key{Name: c.Name, Derivation: c.Derivation, NoRotation: c.NoRotation, RotateEvery: c.RotateEvery}.checkOwnPeriod()
-}
-
-// checkOwnPeriod refuses a rotation period for a key that must not rotate by time.
-func (k Key) checkOwnPeriod() error {
-	switch {
-	case k.RotateEvery == 0:
-	case k.Wallet != "":
-		return k.errWalletRotation()
-	case k.NoRotation:
-		return k.errNoRotation()
-	case k.Derivation == DerivationConvergent:
-		return invalid("key %s is convergent and cannot have a rotation period: after a rotation, searches by ciphertext would miss "+
-			"every older value. Rotate it by hand, and rewrap the values", k.Name)
-	}
-	return nil
-}
-
-func (k Key) errNoRotation() error {
-	if k.Object != nil {
-		return k.errObjectIsFixed()
-	}
-	return invalid("imported key %s does not allow rotation within the cluster (allow_rotation=false): import its next version", k.Name)
 }
 
 // derivationDetail is what the lifecycle log says about the settings of this file.

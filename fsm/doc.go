@@ -17,6 +17,7 @@
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, revocation
+//	kinds of key           keykind, keykindrefusals
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectclients
 //	AWS's APIs and Tang    awscredential, tang

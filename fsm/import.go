@@ -69,7 +69,7 @@ func (k *Key) reveals(n Version) []string {
 func (k *Key) secretUse() Action {
 	algorithm := k.Algorithm
 	switch family, _, _ := strings.Cut(algorithm, "-"); {
-	case k.Issues != "":
+	case k.Kind().Allows(OpIssueCA):
 		return OpIssueCA
 	case family == "aes" || strings.HasSuffix(algorithm, "-oaep"):
 		return OpDecrypt
@@ -92,7 +92,7 @@ func (c ImportVersion) apply(x *execution) error {
 
 // TakesImports reports whether ImportVersion can add to the key. Once a version was made here, its users rely on it that nobody knows the primary one.
 func (k *Key) TakesImports() bool {
-	return !k.PublicOnly && k.Wallet == "" && !k.Destroyed() &&
+	return k.Kind().Rotation >= RotatesByHand && !k.Destroyed() &&
 		!slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return !v.Imported })
 }
 

@@ -94,17 +94,6 @@ func ValidCertificateSize(der []byte) error {
 	return validSize("a certificate", der, 1, maxCertificate)
 }
 
-// permits keeps issuing and plain signing apart.
-func (kind Issues) permits(op Action) Permission {
-	switch issuing := op == OpIssue || op == OpIssueCA || op == OpSignStatus; {
-	case kind == "" && issuing:
-		return denyUse(CodeUnsupported, "the key is not an issuer: see conclave ca create")
-	case kind != "" && op == OpSign:
-		return denyUse(CodeUnsupported, "the key issues %s from templates, and signs nothing else: see conclave ca", kind)
-	}
-	return allowUse()
-}
-
 // LongestCertificate is how long what a key of the class issues can last. The certificates of authorities last longer.
 func (c Class) LongestCertificate() time.Duration {
 	return cmp.Or(c.CertificateLife, DefaultCertificateLife)
@@ -261,8 +250,8 @@ func (is Issuers) change(x *execution, name KeyName) (Key, Issuer, error) {
 	if err = cmp.Or(err, k.changeable()); err != nil {
 		return k, Issuer{}, err
 	}
-	if p := k.Issues.permits(OpIssue); !p.Allowed {
-		return k, Issuer{}, refuse(p.Code, "key %s: %s", name, p.Message)
+	if !k.Kind().Allows(OpIssue) {
+		return k, Issuer{}, refuse(CodeUnsupported, "key %s: %s", name, notAnIssuer)
 	}
 	if _, has := is.state.issuers.Get(name); !has && len(is.All()) >= maxIssuers {
 		return k, Issuer{}, refuse(CodeLimit, tooManyIssuers, maxIssuers)

@@ -61,6 +61,12 @@ func (c CreateKey) make(x *execution, from origin) error {
 		PublicOnly: from.public, Issues: c.Issues, Derivation: c.Derivation, NoRotation: c.NoRotation,
 		Tang: c.Tang,
 	}
+	if c.Wallet != nil {
+		k.Wallet = c.Wallet.Account.Chain
+	}
+	if err := k.checkKind(c.Material); err != nil {
+		return err
+	}
 	x.state.names.Set(k.ID, k.Name)
 	c.Wallet.add(x, &k)
 	k.add(x, c, from)

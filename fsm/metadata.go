@@ -378,13 +378,13 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	}
 	k.Metadata = newMetadata(meta)
 	if c.NeverExportable && !k.NeverExportable {
-		if k.Object != nil {
+		if k.Kind().HandedOut() {
 			return k, nil, k.errObjectIsFixed()
 		}
 		k.NeverExportable, told = true, append(told, "never_exportable")
 	}
 	if c.RotateEvery != nil && *c.RotateEvery != k.RotateEvery {
-		if k.PublicOnly {
+		if k.Kind().Rotation == RotatesByHolder {
 			return k, nil, errRotatesElsewhere
 		}
 		if err := validRotation(*c.RotateEvery); err != nil {

@@ -142,23 +142,8 @@ func (k *Key) ObjectState(now Time) KeyState {
 	return StateActive
 }
 
-// byObject keeps objects and ordinary keys apart: no other key is handed out, and an object's key does nothing else.
-func (a attempt) byObject(p Permission) Permission {
-	switch {
-	case !a.is(isObject):
-		return denyUse(CodeUnsupported, "the key is not a KMIP object, and is never handed out")
-	case a.op != OpFetch:
-		return denyUse(CodeUnsupported, "the key is a KMIP object, which clients fetch: it cannot be used to %s", a.op.Verb())
-	case a.is(destroyedByClient):
-		return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: conclave kmip restore %s", a.name)
-	}
-	return p
-}
-
-func (a *attempt) noteObject(k *Key) {
-	a.note(concernsObject, k.Object != nil || a.op == OpFetch)
-	a.note(isObject, k.Object != nil)
-	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
+func (a attempt) ifDestroyedByClient(Permission) Permission {
+	return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: conclave kmip restore %s", a.name)
 }
 
 func (k Key) errObjectIsFixed() error {

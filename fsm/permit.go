@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -24,6 +25,7 @@ type Permission struct {
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
 	a := newAttempt(op, s.Classes().Record(k.Class), k, &v, reason)
 	a.lockdown = s.cluster.Lockdown(k)
+	a.note(belowStrictKinds, s.FeatureLevel() < strictKindLevel)
 	a.note(duplicateCompromised, v.StolenTwin(s))
 	a.note(lockedDown, a.lockdown != nil)
 	if s.cluster.Hold.Holds(k) {
@@ -42,11 +44,8 @@ var stops = [...]struct {
 	rule func(attempt, Permission) Permission
 }{
 	{keyDestroyed, attempt.ifDestroyed},
-	{publicOnly, attempt.ifPrivateKeyAbsent},
-	{always, attempt.byPurpose},
-	{always, attempt.byWallet},
-	{concernsObject, attempt.byObject},
-	{wrongForTang, attempt.ifWrongForTang},
+	{notOfKind, attempt.ifNotOfKind},
+	{destroyedByClient, attempt.ifDestroyedByClient},
 	{always, attempt.ifInvalid},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
@@ -65,10 +64,9 @@ const (
 	always               condition = 1 << iota
 	keyDestroyed                   // every version is destroyed
 	publicOnly                     // the private key is somebody else's
-	concernsObject                 // the key is a KMIP object, or the use is one of objects
-	isObject                       // the key is a KMIP object
+	notOfKind                      // the row of the key's kind does not list the use
+	belowStrictKinds               // see strictKindLevel
 	destroyedByClient              // see DestroyObject
-	wrongForTang                   // a Tang key is asked for something else, or another key for Tang
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
 	neverExportable                // see Key.NeverExportable
@@ -90,8 +88,7 @@ type attempt struct {
 	exportable        bool
 	processingEndedAt Time // zero: the recipient period has not ended
 	name              KeyName
-	issues            Issues
-	wallet            Family
+	kind              *KeyKind
 	class             *Class    // nil: it is not known
 	lockdown          *Lockdown // if lockedDown
 	heldSince         Time      // if held
@@ -101,15 +98,15 @@ type attempt struct {
 func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) attempt {
 	a := attempt{
 		op: op, deed: op.Deed(), reason: reason,
-		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, issues: k.Issues, wallet: k.Wallet, class: class,
+		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, kind: k.Kind(), class: class,
 	}
 	if v.Dates != nil {
 		a.processingEndedAt = v.Dates.ProcessingEndedAt
 	}
 	a.note(keyDestroyed, k.Destroyed())
 	a.note(publicOnly, k.PublicOnly)
-	a.noteObject(k)
-	a.note(wrongForTang, !k.fitsTang(op))
+	a.note(notOfKind, !slices.Contains(a.kind.Uses, op))
+	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)
@@ -141,19 +138,6 @@ func (a attempt) ifDestroyed(Permission) Permission {
 		a.state, a.op.Verb(), remedy(a.state))
 }
 
-func (a attempt) ifPrivateKeyAbsent(p Permission) Permission {
-	if a.deed.Has(NeedsMaster) {
-		return denyUse(CodeUnsupported, "the cluster has only the public key: %s needs the private key", a.op.Verb())
-	}
-	return p
-}
-
-// byPurpose keeps issuers and ordinary keys apart.
-func (a attempt) byPurpose(Permission) Permission { return a.issues.permits(a.op) }
-
-// byWallet keeps wallets and other keys apart.
-func (a attempt) byWallet(Permission) Permission { return a.wallet.permits(a.op) }
-
 func (a attempt) ifInvalid(p Permission) Permission {
 	switch {
 	case a.class == nil:
@@ -179,7 +163,7 @@ func (a attempt) ifPaused(p Permission) Permission {
 func (a attempt) byState(Permission) Permission {
 	p := a.inState(a.state)
 	// A wallet's command asks for the class's approvals itself, over the decoded transfer.
-	p.Approval = p.Allowed && a.wallet == "" && a.deed.Approval == ApprovalUse && a.class.Approval(ApprovalUse).Quorum > 0
+	p.Approval = p.Allowed && !a.kind.Marks.Wallet && a.deed.Approval == ApprovalUse && a.class.Approval(ApprovalUse).Quorum > 0
 	return p
 }
 

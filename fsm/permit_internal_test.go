@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -18,11 +19,11 @@ func PermitFor(op Action, c Class, k *Key, v KeyVersion, reason string) Permissi
 // Permit is PermitFor with a key that is made for the operation, so that only the class and the version decide.
 func Permit(op Action, c Class, v KeyVersion, reason string) Permission {
 	var k Key
-	if !k.Issues.permits(op).Allowed {
+	if slices.Contains(issuerUses, op) && op != OpVerify {
 		k.Issues = IssuesX509
 	}
-	if !k.Wallet.permits(op).Allowed {
-		k.Wallet = Ethereum
+	if op == OpSignTransfer || op == OpSignRescue {
+		k.Wallet = "ethereum"
 	}
 	if op.ServesTang() {
 		k.Tang = &Tang{}

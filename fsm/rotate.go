@@ -44,8 +44,8 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return refuse(CodeNotFound, "key %s does not have the id %s", k.Name, clip(string(c.ID)))
 	}
 	switch {
-	case k.Wallet != "":
-		return k.errWalletRotation()
+	case k.Kind().Rotation == RotatesNever && k.Object == nil: // the texts for a KMIP object follow, because it has NoRotation
+		return k.errNoRotation()
 	case k.PublicOnly && !from.public:
 		return refuse(CodeInvalid, "the cluster has only the public key of %s, so its holder must rotate it: "+
 			"store their next public key (key rotate --public-file)", k.Name)

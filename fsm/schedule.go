@@ -96,8 +96,7 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 		all = append(all, dueEntry{kind: kind, at: at, subject: string(k.Name), version: v.Version})
 	}
 	byClass := func(v *KeyVersion, kind DueKind) {
-		// No period of a class ends a wallet, and a database needs its object for as long as it has data.
-		if c.period(kind) != 0 && !v.ActivatedAt.IsZero() && k.Object == nil && k.Wallet == "" {
+		if c.period(kind) != 0 && !v.ActivatedAt.IsZero() && k.Kind().ClassPeriods {
 			all = append(all, dueEntry{class: c.Name, kind: kind, at: v.ActivatedAt, subject: string(k.Name), version: v.Version})
 		}
 	}
@@ -148,7 +147,7 @@ func Renews(algorithm string) bool {
 
 // renews reports whether a key is rotated because its class says so. Whoever has the secret of an imported HMAC key, too, would not know the next version's.
 func (k *Key) renews() bool {
-	if k.NoRotation || k.Derivation == DerivationConvergent {
+	if k.NoRotation || k.Kind().Rotation != RotatesByTime {
 		return false
 	}
 	return Renews(k.Algorithm) && (BoundsInvocations(k.Algorithm) || !k.PrimaryVersion().Imported)
@@ -196,7 +195,7 @@ func (s Schedule) Calendar(k *Key) Calendar {
 		if v.State == StatePreActive && v.Dates != nil {
 			c.Versions[i].Originator = v.Dates.DeactivateAt
 		}
-		if v.State < StateCompromised && class.RecipientPeriod != 0 && !v.ActivatedAt.IsZero() && k.Object == nil && k.Wallet == "" {
+		if v.State < StateCompromised && class.RecipientPeriod != 0 && !v.ActivatedAt.IsZero() && k.Kind().ClassPeriods {
 			c.Versions[i].Recipient = v.ActivatedAt.Add(class.RecipientPeriod)
 		}
 	}

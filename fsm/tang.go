@@ -58,21 +58,3 @@ func (t *Tang) detail() string {
 	}
 	return " tang=" + strings.Join(t.Networks, ",")
 }
-
-// fitsTang keeps Tang's keys and uses apart from all others.
-func (k *Key) fitsTang(op Action) bool {
-	switch {
-	case k.Tang == nil:
-		return !op.ServesTang()
-	case k.Algorithm == tangSignerAlgorithm:
-		return op == OpTangAdvertise
-	}
-	return op == OpTangRecover
-}
-
-func (a attempt) ifWrongForTang(Permission) Permission {
-	if a.op.ServesTang() {
-		return denyUse(CodeUnsupported, "the key was not made for this part of Tang: see conclave tang create")
-	}
-	return denyUse(CodeUnsupported, "the key serves Tang and nothing else: see conclave help tang")
-}

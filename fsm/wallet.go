@@ -107,18 +107,6 @@ func (ws Wallets) find(name KeyName) (*Key, *Wallet, error) {
 	return k, w, nil
 }
 
-// permits keeps wallets and other keys apart. It lists what a wallet does, so an operation that is added later is refused.
-func (f Family) permits(op Action) Permission {
-	switch signs := op == OpSignTransfer || op == OpSignRescue; {
-	case f == "" && signs:
-		return denyUse(CodeUnsupported, "the key is not a wallet: see conclave wallet create")
-	case f != "" && !signs && op != OpVerify:
-		return denyUse(CodeState, "the key is a wallet, which signs only what its rules allow and cannot be used to %s: see conclave wallet sign",
-			op.Verb())
-	}
-	return allowUse()
-}
-
 // permitRescue: the funds of a wallet that has ended must still be able to leave it. A suspension stops that too, unless a compromise
 // followed it, because a compromised version cannot be resumed.
 func (a *attempt) permitRescue(state KeyState) Permission {
@@ -204,7 +192,7 @@ func (n *NewWallet) add(x *execution, k *Key) {
 	if n == nil {
 		return
 	}
-	k.Wallet, k.NeverExportable = n.Account.Chain, true
+	k.NeverExportable = true
 	x.state.wallets.Set(k.Name, &Wallet{
 		Key: k.Name, Account: n.Account, Rules: n.Rules, Created: x.index, Revision: x.index, Epoch: x.state.cluster.Epoch,
 	})

@@ -315,6 +315,7 @@ type KeyFilter struct {
 	States     []string // of the primary version; compromised, destroy-scheduled and destroying of any; keys of which nothing is left are listed only if their state is named
 	Classes    []string
 	Algorithms []string
+	Kinds      []string
 	Labels     []string
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
@@ -341,6 +342,9 @@ func (f KeyFilter) validate() error {
 			return fmt.Errorf("%w: %q is not a key state", control.ErrInvalid, state)
 		}
 	}
+	if err := fsm.ValidKinds(f.Kinds...); err != nil {
+		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
 	for _, name := range f.Algorithms {
 		if !hsm.Algorithm(name).Known() {
 			return fmt.Errorf("%w: there is no algorithm %q, such as ecdsa-p256 or rsa-4096", control.ErrInvalid, name)
@@ -362,7 +366,7 @@ func (f KeyFilter) matches(k fsm.Key) bool {
 	if k.Name.Own() && !strings.HasPrefix(f.Prefix, fsm.OwnKeys) { // those are shown to whoever asks for them
 		return false
 	}
-	return f.inState(k) && among(f.Classes, k.Class) && among(f.Algorithms, k.Algorithm) &&
+	return f.inState(k) && among(f.Classes, k.Class) && among(f.Algorithms, k.Algorithm) && (len(f.Kinds) == 0 || among(f.Kinds, k.KindName())) &&
 		!slices.ContainsFunc(f.Labels, func(want string) bool { return !labelled(k, want) })
 }
 

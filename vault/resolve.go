@@ -57,7 +57,7 @@ func resolve(s *fsm.State, c policy.Principal, name fsm.KeyName, bound Context) 
 	}
 	primary := k.PrimaryVersion()
 	r := Resolved{Key: k, Enabled: primary.State == fsm.StateActive, Index: s.Applied()}
-	for _, op := range keyops.Of(k.Algorithm, "").All {
+	for _, op := range keyops.OfAlgorithm(k.Algorithm).All {
 		p := s.Permit(op, k, primary, "")
 		if p.Code == fsm.CodeUnsupported { // the key has another purpose
 			continue

@@ -72,9 +72,13 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
 		kept += ".\nCopies of it under other names are disabled too, and so are logins that depend on it"
 	}
+	next := "Create a new version with: conclave key rotate " + k.GetName()
+	if KindOf(k).Rotation < fsm.RotatesByHand {
+		next = "For the next steps, run: conclave incident " + k.GetName()
+	}
 	return strings.TrimSpace(fmt.Sprintf("%d of %d versions of key %s will be disabled permanently (%s), and this cannot be undone: "+
-		"they can no longer be used for signing, encryption or key agreement;\n%s.\nCreate a new version with: conclave key rotate %s\n%s",
-		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, k.GetName(), Unrecognised(k, version))), nil
+		"they can no longer be used for signing, encryption or key agreement;\n%s.\n%s\n%s",
+		len(stops), len(k.GetVersions()), k.GetName(), strings.Join(stops, ", "), kept, next, Unrecognised(k, version))), nil
 }
 
 // versionsIn lists the numbers of a key's versions whose state matches; of one version only, unless that is 0.

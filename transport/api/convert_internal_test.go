@@ -73,7 +73,7 @@ func conversions() map[string]conversion {
 			map[string][]string{
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},
 				"exportable": {"NeverExportable"}, "held": {}, "lockdown": {}, "derived": {"Derivation"}, "convergent": {"Derivation"},
-				"tang_networks": {"Tang"},
+				"tang_networks": {"Tang"}, "kind": {}, // a key with all marks at once stays of no known kind
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows"}},
 		"version": {version, usedVersion, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},

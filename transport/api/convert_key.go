@@ -56,7 +56,7 @@ func updateFromPB(r *vaultpb.UpdateKeyRequest) fsm.UpdateKey {
 func filterFromPB(r *vaultpb.ListKeysRequest) vault.KeyFilter {
 	return vault.KeyFilter{
 		Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
-		Contains: r.GetContains(), DueWithin: duration(r.GetDueWithin()), OrderBy: r.GetOrderBy(),
+		Contains: r.GetContains(), DueWithin: duration(r.GetDueWithin()), OrderBy: r.GetOrderBy(), Kinds: r.GetKinds(),
 	}
 }
 
@@ -91,6 +91,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		Derived: k.Derivation != fsm.DerivationNone, Convergent: k.Derivation == fsm.DerivationConvergent, NoRotation: k.NoRotation,
 		Wallet:       string(k.Wallet),
 		TangNetworks: tangToPB(k.Tang),
+		Kind:         k.KindName(),
 	}
 }
 

@@ -19,7 +19,7 @@ func (s keysServer) ResolveKey(ctx context.Context, r *vaultpb.ResolveKeyRequest
 		return &vaultpb.ResolveKeyReply{
 			Id: string(k.ID), Name: string(k.Name), Algorithm: k.Algorithm, PrimaryVersion: uint32(k.Primary),
 			State: k.PrimaryVersion().State.String(), Enabled: found.Enabled, Derived: k.Derivation != fsm.DerivationNone,
-			Supported: each(found.Supported, name), Permitted: each(found.Permitted, name), Index: found.Index,
+			Supported: each(found.Supported, name), Permitted: each(found.Permitted, name), Index: found.Index, Kind: k.KindName(),
 		}, nil
 	})
 }

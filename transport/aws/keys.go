@@ -37,7 +37,7 @@ func byID(id string) reference {
 type key struct {
 	id, name  string
 	algorithm hsm.Algorithm
-	derived   bool
+	kind      *fsm.KeyKind
 	// primary is only a guess, because this node may be behind.
 	primary uint32
 }
@@ -63,13 +63,13 @@ func (c catalog) local(ref reference) *fsm.Key {
 // find returns a key without checking the caller's rights, if this node knows it. The use itself is then what the API refuses and logs.
 func (c catalog) find(ctx context.Context, u use) (*key, error) {
 	if k := c.local(u.key); k != nil && !k.Destroyed() {
-		return &key{string(k.ID), string(k.Name), hsm.Algorithm(k.Algorithm), k.Derivation != fsm.DerivationNone, uint32(k.Primary)}, nil
+		return &key{string(k.ID), string(k.Name), hsm.Algorithm(k.Algorithm), k.Kind(), uint32(k.Primary)}, nil
 	}
 	k, err := c.resolve(ctx, u.key, u.bound)
 	if err != nil {
 		return nil, err
 	}
-	return &key{k.GetId(), k.GetName(), hsm.Algorithm(k.GetAlgorithm()), k.GetDerived(), k.GetPrimaryVersion()}, nil
+	return &key{k.GetId(), k.GetName(), hsm.Algorithm(k.GetAlgorithm()), fsm.KindNamed(k.GetKind()), k.GetPrimaryVersion()}, nil
 }
 
 // errNoKey is one answer for a key that does not exist, is destroyed, or is not the caller's to know.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -27,7 +28,7 @@ func (s *kms) find(ctx context.Context, keyID string) (*vaultpb.ResolveKeyReply,
 	if err != nil {
 		return nil, spec{}, err
 	}
-	named, err := specOf(k.GetName(), hsm.Algorithm(k.GetAlgorithm()), k.GetDerived())
+	named, err := specOf(k.GetName(), hsm.Algorithm(k.GetAlgorithm()), fsm.KindNamed(k.GetKind()))
 	return k, named, err
 }
 
@@ -133,7 +134,7 @@ func (s *kms) list(ctx context.Context, q *listRequest) ([]*vaultpb.Key, listing
 	if kind.Of(err) == kind.InvalidArgument {
 		err = raise("InvalidMarkerException", "Marker is not one that a listing returned; list again from the beginning")
 	}
-	keys := slices.DeleteFunc(page.GetItems(), (*vaultpb.Key).GetDerived)
+	keys := slices.DeleteFunc(page.GetItems(), func(k *vaultpb.Key) bool { return !fsm.KindNamed(k.GetKind()).ShownBy(fsm.ProtocolAWS) })
 	return keys, listing{page.GetNextPageToken() != "", page.GetNextPageToken()}, err
 }
 

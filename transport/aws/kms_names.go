@@ -117,18 +117,21 @@ var schemes = map[string]hsm.Scheme{
 	"RSASSA_PKCS1_V1_5_SHA_512": hsm.SchemeRSAPKCS1SHA512, "RSASSA_PSS_SHA_512": hsm.SchemeRSAPSSSHA512,
 }
 
-// specOf refuses a key that Amazon has no name for. The ciphertexts of a derived key do not name it, so Decrypt could not find it.
-func specOf(name string, algorithm hsm.Algorithm, derived bool) (spec, error) {
+// specOf refuses a key that Amazon has no name for.
+func specOf(name string, algorithm hsm.Algorithm, is *fsm.KeyKind) (spec, error) {
 	s, known := specs[algorithm]
-	if !known || derived {
-		return spec{}, raise(invalidKeyUsage, "key %s is derived or has an algorithm (%s) that the AWS KMS API cannot use", name, algorithm)
+	switch {
+	case !is.ShownBy(fsm.ProtocolAWS):
+		return spec{}, raise(invalidKeyUsage, "key %s is %s, and the AWS KMS API cannot use such a key", name, is.Noun)
+	case !known:
+		return spec{}, raise(invalidKeyUsage, "key %s has an algorithm (%s) that the AWS KMS API cannot use", name, algorithm)
 	}
 	return s, nil
 }
 
 // offers checks that a key has the algorithm that a parameter names.
 func (k *key) offers(parameter, algorithm string, of func(spec) []string) error {
-	s, err := specOf(k.name, k.algorithm, k.derived)
+	s, err := specOf(k.name, k.algorithm, k.kind)
 	switch {
 	case err != nil:
 		return err

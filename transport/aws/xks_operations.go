@@ -56,8 +56,8 @@ func (x *xks) health(ctx context.Context, _ *xksRequest) (any, error) {
 }
 
 // xksUsable reports whether keys of this kind can be external keys.
-func xksUsable(algorithm hsm.Algorithm, derived bool) bool {
-	return algorithm == hsm.AES256GCM && !derived
+func xksUsable(algorithm hsm.Algorithm, is *fsm.KeyKind) bool {
+	return algorithm == hsm.AES256GCM && is.ShownBy(fsm.ProtocolAWS)
 }
 
 func (x *xks) metadata(ctx context.Context, q *xksRequest) (any, error) {
@@ -71,7 +71,7 @@ func (x *xks) metadata(ctx context.Context, q *xksRequest) (any, error) {
 		Status string   `json:"keyStatus"`
 	}{strings.ToUpper(strings.ReplaceAll(strings.TrimSuffix(k.GetAlgorithm(), "-gcm"), "-", "_")), []string{}, "DISABLED"}
 	for _, action := range []fsm.Action{fsm.OpEncrypt, fsm.OpDecrypt} {
-		if xksUsable(hsm.Algorithm(k.GetAlgorithm()), k.GetDerived()) && slices.Contains(k.GetPermitted(), string(action)) {
+		if xksUsable(hsm.Algorithm(k.GetAlgorithm()), fsm.KindNamed(k.GetKind())) && slices.Contains(k.GetPermitted(), string(action)) {
 			answer.Usage = append(answer.Usage, strings.ToUpper(action.Verb()))
 		}
 	}
@@ -129,8 +129,8 @@ func (q *xksRequest) validate(field string, data []byte) error {
 
 func (x *xks) with(ctx context.Context, q *xksRequest, action fsm.Action, do func(*key) error) error {
 	return x.catalog.with(ctx, use{key: q.key, action: action, explain: explainXKS}, func(k *key) error {
-		if !xksUsable(k.algorithm, k.derived) {
-			return raise(invalidKeyUsage, "an external key must be %s and not derived, and key %s is not", hsm.AES256GCM, k.name)
+		if !xksUsable(k.algorithm, k.kind) {
+			return raise(invalidKeyUsage, "an external key must be an ordinary key for %s, not derived, and key %s is not", hsm.AES256GCM, k.name)
 		}
 		return do(k)
 	})

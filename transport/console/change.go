@@ -72,9 +72,9 @@ func (v *visit) checkRotation(o *offer, k *vaultpb.Key) error {
 		o.Refused = strings.Join(reply.GetReasons(), "; ")
 	case slices.Contains(o.Needs, "a second factor"):
 		o.Refused = "its class needs a second factor: " + fsm.ShowFactor
-	case k.GetWallet() != "":
-		o.Refused = "it is a wallet, and never rotates"
-	case k.GetPublicOnly():
+	case advice.KindOf(k).Rotation == fsm.RotatesNever:
+		o.Refused = advice.KindOf(k).WhyNotRotated()
+	case advice.KindOf(k).Rotation == fsm.RotatesByHolder:
 		o.Refused = "only its public key is here, so its holder rotates it: conclave key rotate " + k.GetName() + " --public-file FILE"
 	case k.GetState() == "suspended":
 		o.Refused = "it is suspended, and a new version would put it into use again: conclave key rotate " + k.GetName() + " --suspended"

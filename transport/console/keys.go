@@ -42,7 +42,7 @@ type keyView struct {
 // Decrypts reports whether data may rest under the key.
 func (k keyView) Decrypts() bool {
 	opens := func(a fsm.Action) bool { return a == fsm.OpDecrypt || a == fsm.OpDecapsulate || a == fsm.OpFetch }
-	return !k.GetPublicOnly() && slices.ContainsFunc(usesOf(k.Key), opens)
+	return slices.ContainsFunc(usesOf(k.Key), opens)
 }
 
 // Spent reports whether its budget allows no further use for now.
@@ -99,7 +99,7 @@ type use struct {
 // usesOf are the actions that a key's page shows. For an issuer that is only its main one.
 func usesOf(k *vaultpb.Key) []fsm.Action {
 	switch ops := advice.KeyOperations(k); {
-	case k.GetIssues() != "":
+	case ops.Main == fsm.OpIssue:
 		return []fsm.Action{ops.Main}
 	case k.GetExportable() == "yes":
 		return append(slices.Clone(ops.All), fsm.OpExport)

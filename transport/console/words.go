@@ -29,7 +29,7 @@ var words = template.FuncMap{
 	"join": func(all []string) string { return strings.Join(all, ", ") },
 	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
-	"lastUse": lastUse, "counted": counted, "clip": clip, "release": advice.Release,
+	"lastUse": lastUse, "counted": counted, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
 
 	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,
 }

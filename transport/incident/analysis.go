@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyops"
 )
 
 const (
@@ -92,11 +91,18 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 
 // MainAction is the use of a key that an attacker is after.
 func MainAction(key *vaultpb.Key) string {
-	return cmp.Or(keyops.Of(key.GetAlgorithm(), key.GetIssues()).OrObject(key.GetObject() != nil).Main, fsm.OpDecrypt).Verb()
+	return cmp.Or(advice.KeyOperations(key).Main, fsm.OpDecrypt).Verb()
 }
 
 // Holders lists who has the right to a key's MainAction.
 func (a Analyst) Holders(ctx context.Context, key *vaultpb.Key) (*vaultpb.WhoCanReply, error) {
+	if networks := key.GetTangNetworks(); len(networks) > 0 { // Tang has no login, so no grant shows who uses such a key
+		anyone := &vaultpb.WhoCanReply{}
+		for _, network := range networks {
+			anyone.Items = append(anyone.Items, &vaultpb.Holder{Who: "anyone in " + network, May: "yes", Through: "Tang"})
+		}
+		return anyone, nil
+	}
 	return a.access.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: MainAction(key), Path: key.GetName()})
 }
 

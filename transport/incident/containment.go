@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -28,9 +29,9 @@ func Record(key *vaultpb.Key) *vaultpb.IncidentStep {
 	return step("record", unrecorded, "conclave key revoke "+key.GetName()+" --reason key-compromise")
 }
 
-// Rotate is the third step. It is nil if the cluster has only the public key, and for a wallet.
+// Rotate is the third step. It is nil if the cluster cannot create the key's next version.
 func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
-	if key.GetPublicOnly() || key.GetWallet() != "" {
+	if advice.KindOf(key).Rotation < fsm.RotatesByHand || key.GetNoRotation() {
 		return nil
 	}
 	return step("rotate", true, "conclave key rotate "+key.GetName())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -34,35 +35,51 @@ type inquiry struct {
 // FollowUp finds what a person must do beyond suspending, recording and rotating a key.
 func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 	in := &inquiry{Analyst: a, key: key}
-	name, algorithm := key.GetName(), hsm.Algorithm(key.GetAlgorithm())
-	if key.GetWallet() != "" {
-		in.yours("rescue", "pay everything to its rescue address, with its approvers: conclave wallet sign "+name)
-		in.yours("reconcile", "conclave wallet history "+name)
-		return in.Findings
+	is := advice.KindOf(key)
+	if key.GetNoRotation() && is.Rotation >= fsm.RotatesByHand {
+		in.yours("import", "import a next version from the key's other holder: conclave help move-from-vault")
 	}
-	if algorithm.Family() == hsm.FamilySign && key.GetIssues() != string(fsm.IssuesX509) {
-		in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
-		in.noteTrust(ctx)
-		if keys := in.fingerprints(ctx); len(keys) > 0 {
-			in.noteHolders(ctx, keys)
-			in.noteSessions(ctx, keys)
+	for _, remedy := range is.Remedies {
+		switch remedy {
+		case fsm.RemedyTrust:
+			in.noteRelying(ctx)
+		case fsm.RemedyAlgorithm:
+			in.noteProducts()
+		case fsm.RemedyCA:
+			in.replaceAuthority(ctx)
+		default:
+			in.yours(remedy.Step, strings.ReplaceAll(remedy.Command, "KEY", key.GetName()))
 		}
 	}
-	switch {
-	case key.GetIssues() == string(fsm.IssuesX509):
-		in.replaceAuthority(ctx)
+	if len(is.Remedies) == 0 {
+		in.missing("the steps for this kind of key", fmt.Errorf("the key is %s", is.Noun))
+	}
+	return in.Findings
+}
+
+// noteRelying notes what relies on the signatures of a key. It notes nothing for a key that does not sign.
+func (in *inquiry) noteRelying(ctx context.Context) {
+	if hsm.Algorithm(in.key.GetAlgorithm()).Family() != hsm.FamilySign {
+		return
+	}
+	in.yours("revoke", "every certificate for this key, elsewhere and here: conclave ca certificates AUTHORITY")
+	in.noteTrust(ctx)
+	if keys := in.fingerprints(ctx); len(keys) > 0 {
+		in.noteHolders(ctx, keys)
+		in.noteSessions(ctx, keys)
+	}
+}
+
+// noteProducts notes how to replace what an ordinary key has produced.
+func (in *inquiry) noteProducts() {
+	switch name, algorithm := in.key.GetName(), hsm.Algorithm(in.key.GetAlgorithm()); {
 	case algorithm.Family() == hsm.FamilyCipher:
 		in.yours("rewrap", "conclave rewrap "+name+" --reason TEXT --in FILE --out FILE")
-	case key.GetIssues() == string(fsm.IssuesSSH):
-		in.yours("publish", "conclave ca ssh-trust "+name+" --dir DIR   # on every machine that trusts it")
-	case key.GetIssues() == string(fsm.IssuesJWT):
-		in.yours("publish", "have every verifier fetch the JWKS again: conclave help jwt")
 	case algorithm.Asymmetric():
 		in.yours("publish", "conclave key public "+name)
 	default:
 		in.yours("replace", "recompute every MAC that is still relied on: conclave mac "+name)
 	}
-	return in.Findings
 }
 
 // missing reports whether a read failed, and notes that.

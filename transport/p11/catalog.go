@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -110,7 +112,7 @@ func (c *catalog) read(ctx context.Context) (reading, error) {
 // A suspended one stays, so that who uses it is told why it does not sign.
 func offered(k *vaultpb.Key) (all []*vaultpb.KeyVersion) {
 	for _, v := range k.GetVersions() {
-		if !k.GetPublicOnly() && k.GetIssues() == "" && k.GetWallet() == "" && (v.GetState() == "active" || v.GetState() == "suspended") {
+		if advice.KindOf(k).ShownBy(fsm.ProtocolPKCS11) && (v.GetState() == "active" || v.GetState() == "suspended") {
 			all = append(all, v)
 		}
 	}

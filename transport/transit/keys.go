@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -74,6 +75,9 @@ func after(k *vaultpb.Key, so func(*vaultpb.KeyVersion) bool, none uint32) uint3
 // getKey is answered by the node itself while it has its lease.
 func (r *request) getKey(ctx context.Context) (*vaultpb.Key, error) {
 	reply, err := r.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: r.key()})
+	if is := advice.KindOf(reply.GetKey()); err == nil && !is.ShownBy(fsm.ProtocolVault) {
+		return nil, invalid("key %s is %s, and Vault's API cannot use such a key", r.key(), is.Noun)
+	}
 	return reply.GetKey(), err
 }
 
@@ -179,7 +183,7 @@ func (r *request) walk(ctx context.Context, folder, after string, see func(strin
 			return err
 		}
 		for _, k := range page.GetItems() {
-			if !deleted(k) && !see(strings.TrimPrefix(k.GetName(), req.Prefix), k) {
+			if !deleted(k) && advice.KindOf(k).ShownBy(fsm.ProtocolVault) && !see(strings.TrimPrefix(k.GetName(), req.Prefix), k) {
 				return nil
 			}
 		}

@@ -893,7 +893,8 @@ type ListKeysRequest struct {
 	// Sorts all matching keys by name, state, algorithm, class, owner, created, changed, last-used, due or destruction, and equal ones by
 	// name. A leading "-" reverses the order. Each page then costs a scan of all keys with the prefix, and a key whose value changes between
 	// two pages may be skipped or repeated. Empty: by name, without that scan.
-	OrderBy       string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	OrderBy       string   `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	Kinds         []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"` // any of these, see Key; a node of release 0.3 or earlier ignores this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -996,6 +997,13 @@ func (x *ListKeysRequest) GetOrderBy() string {
 		return x.OrderBy
 	}
 	return ""
+}
+
+func (x *ListKeysRequest) GetKinds() []string {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
 }
 
 type ListKeysReply struct {
@@ -2993,6 +3001,7 @@ type ResolveKeyReply struct {
 	Supported      []string               `protobuf:"bytes,8,rep,name=supported,proto3" json:"supported,omitempty"` // the uses that fit the key's algorithm and purpose, as grants name them: key.encrypt, key.sign
 	Permitted      []string               `protobuf:"bytes,9,rep,name=permitted,proto3" json:"permitted,omitempty"` // those of them that the caller has the permission for
 	Index          uint64                 `protobuf:"varint,10,opt,name=index,proto3" json:"index,omitempty"`
+	Kind           string                 `protobuf:"bytes,11,opt,name=kind,proto3" json:"kind,omitempty"` // see Key
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3095,6 +3104,13 @@ func (x *ResolveKeyReply) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *ResolveKeyReply) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
 }
 
 type KeyReply struct {
@@ -3269,8 +3285,11 @@ type Key struct {
 	NoRotation     bool                   `protobuf:"varint,62,opt,name=no_rotation,json=noRotation,proto3" json:"no_rotation,omitempty"`              // see CreateKeyRequest
 	Wallet         string                 `protobuf:"bytes,70,opt,name=wallet,proto3" json:"wallet,omitempty"`                                         // ethereum or bitcoin: the key signs only through the service Wallets; empty: it is not a wallet
 	TangNetworks   []string               `protobuf:"bytes,90,rep,name=tang_networks,json=tangNetworks,proto3" json:"tang_networks,omitempty"`         // see CreateKeyRequest
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the key is, which decides what it can be used for: ordinary, public, derived, convergent, x509-ca, ssh-ca, jwt-issuer, wallet,
+	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed, or the node runs release 0.3 or earlier.
+	Kind          string `protobuf:"bytes,91,opt,name=kind,proto3" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Key) Reset() {
@@ -3518,6 +3537,13 @@ func (x *Key) GetTangNetworks() []string {
 		return x.TangNetworks
 	}
 	return nil
+}
+
+func (x *Key) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
 }
 
 type KeyVersion struct {
@@ -25951,7 +25977,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\"9\n" +
 	"\rGetKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xc0\x02\n" +
+	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xd6\x02\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -25966,7 +25992,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bcontains\x18\x10 \x03(\tR\bcontains\x128\n" +
 	"\n" +
 	"due_within\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\tdueWithin\x12\x19\n" +
-	"\border_by\x18\x12 \x01(\tR\aorderBy\"\xa0\x01\n" +
+	"\border_by\x18\x12 \x01(\tR\aorderBy\x12\x14\n" +
+	"\x05kinds\x18\x13 \x03(\tR\x05kinds\"\xa0\x01\n" +
 	"\rListKeysReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.conclave.vault.v1.KeyR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -26166,7 +26193,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\acontext\x18\x03 \x03(\v21.conclave.vault.v1.ResolveKeyRequest.ContextEntryR\acontext\x1a:\n" +
 	"\fContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x98\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xac\x02\n" +
 	"\x0fResolveKeyReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -26178,7 +26205,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\tsupported\x18\b \x03(\tR\tsupported\x12\x1c\n" +
 	"\tpermitted\x18\t \x03(\tR\tpermitted\x12\x14\n" +
 	"\x05index\x18\n" +
-	" \x01(\x04R\x05index\"\xe0\x01\n" +
+	" \x01(\x04R\x05index\x12\x12\n" +
+	"\x04kind\x18\v \x01(\tR\x04kind\"\xe0\x01\n" +
 	"\bKeyReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12G\n" +
@@ -26188,7 +26216,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\x8c\t\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xa0\t\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -26229,7 +26257,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vno_rotation\x18> \x01(\bR\n" +
 	"noRotation\x12\x16\n" +
 	"\x06wallet\x18F \x01(\tR\x06wallet\x12#\n" +
-	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\"\xba\n" +
+	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\x12\x12\n" +
+	"\x04kind\x18[ \x01(\tR\x04kind\"\xba\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +

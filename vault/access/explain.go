@@ -139,7 +139,7 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 	switch k := q.On.Key; {
 	case k != nil:
 		class = s.Classes().Record(k.Class)
-		if k.Wallet != "" && d.Action == fsm.OpSign { // the name by which grants know both
+		if k.Kind().Allows(fsm.OpSignTransfer) && d.Action == fsm.OpSign { // the name by which grants know both
 			d = k.SignsBy().Deed()
 			e.Reasons = append(e.Reasons, "the key is a wallet, and signs only what its rules allow: see conclave wallet check")
 		}

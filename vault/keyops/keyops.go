@@ -1,5 +1,6 @@
-// Package keyops says which operations each kind of key supports. The guard enforces this table, and reports, the console and
-// the CLI show it. Whether a key's state or a caller's rights allow an operation is decided elsewhere (fsm, vault/policy).
+// Package keyops says which operations a key supports: those that both its algorithm and its kind (fsm.KeyKind) allow. The guard
+// enforces the algorithms' table, and reports, the console and the CLI show the result. Whether a key's state or a caller's rights
+// allow an operation is decided elsewhere (fsm, vault/policy).
 package keyops
 
 import (
@@ -27,28 +28,28 @@ var families = map[hsm.Family]Set{
 	hsm.FamilyDecapsulate: {[]fsm.Action{fsm.OpEncapsulate, fsm.OpDecapsulate}, fsm.OpDecapsulate},
 }
 
-// issuers replaces the family's row for a key that issues certificates or tokens. fsm refuses every other signature with such a key.
-var issuers = Set{[]fsm.Action{fsm.OpIssue, fsm.OpIssueCA, fsm.OpVerify}, fsm.OpIssue}
-
-// Of returns the operations of a key with the given algorithm. Issues is what the key issues, or empty for an ordinary key.
-// The set is empty for an ordinary key whose algorithm this program does not know.
-func Of(algorithm, issues string) Set {
-	if issues != "" {
-		return issuers
+// Of returns the operations that callers can be allowed with a key of the given algorithm and kind. The kind's own uses come first,
+// as grants name them. An algorithm that this program does not know adds none.
+func Of(algorithm string, kind *fsm.KeyKind) (s Set) {
+	for _, op := range kind.Uses {
+		if !listed[op] && op != fsm.OpExport && op.Deed().Who != fsm.Nodes && !s.Has(op.Granted()) {
+			s.All = append(s.All, op.Granted())
+		}
 	}
-	return families[hsm.Algorithm(algorithm).Family()]
-}
-
-// objects replaces the family's row for a key that is a KMIP object. fsm refuses every other use of such a key, and this one of any other.
-var objects = Set{[]fsm.Action{fsm.OpFetch}, fsm.OpFetch}
-
-// OrObject returns the operations of a KMIP object if the key is one, and else the set itself.
-func (s Set) OrObject(is bool) Set {
-	if is {
-		return objects
+	family := OfAlgorithm(algorithm)
+	if s.Main = family.Main; len(kind.Uses) > 0 && !listed[kind.Uses[0]] {
+		s.Main = kind.Uses[0].Granted()
+	}
+	for _, op := range family.All {
+		if kind.Allows(op) {
+			s.All = append(s.All, op)
+		}
 	}
 	return s
 }
+
+// OfAlgorithm returns the operations of an ordinary key. The set is empty if this program does not know the algorithm.
+func OfAlgorithm(algorithm string) Set { return families[hsm.Algorithm(algorithm).Family()] }
 
 // Has reports whether the operation is in the set.
 func (s Set) Has(op fsm.Action) bool { return slices.Contains(s.All, op) }
@@ -67,7 +68,7 @@ func (s Set) Granted(action fsm.Action) fsm.Action {
 // Fits reports whether the algorithm can perform the operation. An operation that no family lists, such as an export or one of
 // the cluster's own uses, fits every algorithm.
 func Fits(op fsm.Action, algorithm string) bool {
-	return Of(algorithm, "").Has(op) || !listed[op]
+	return OfAlgorithm(algorithm).Has(op) || !listed[op]
 }
 
 var listed = func() map[fsm.Action]bool {

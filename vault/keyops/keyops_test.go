@@ -11,16 +11,17 @@ import (
 
 // The guard would let an operation that is missing from the table through with any key, and no report would show it.
 func TestEveryOperationOfUsersIsListed(t *testing.T) {
-	issuer := keyops.Of("ecdsa-p256", string(fsm.IssuesX509))
 	for d := range fsm.Deeds() {
 		if !d.Uses() || d.Who == fsm.Nodes || d.Action == fsm.OpExport {
 			continue
 		}
-		if d.Action == fsm.OpSignTransfer || d.Action == fsm.OpSignRescue {
-			continue // being a wallet decides, not the algorithm: the state refuses them for every other key
+		supported := false
+		for kind := range fsm.KeyKinds() {
+			supported = supported || kind.Allows(d.Action) && slices.ContainsFunc(hsm.Algorithms(), func(a hsm.Algorithm) bool {
+				return keyops.Of(string(a), kind).Granted(d.Action.Granted()) != ""
+			})
 		}
-		supported := slices.ContainsFunc(hsm.Algorithms(), func(a hsm.Algorithm) bool { return keyops.Of(string(a), "").Has(d.Action) })
-		if !supported && !issuer.Has(d.Action) && !issuer.OrObject(true).Has(d.Action) {
+		if !supported {
 			t.Errorf("no key supports %s: add it to the table in keyops.go", d.Action)
 		}
 	}
@@ -28,7 +29,7 @@ func TestEveryOperationOfUsersIsListed(t *testing.T) {
 
 func TestEveryAlgorithmHasAMainOperation(t *testing.T) {
 	for _, a := range hsm.Algorithms() {
-		if set := keyops.Of(string(a), ""); !set.Has(set.Main) || !set.Main.Deed().Has(fsm.NeedsMaster) {
+		if set := keyops.OfAlgorithm(string(a)); !set.Has(set.Main) || !set.Main.Deed().Has(fsm.NeedsMaster) {
 			t.Errorf("%s: %q is not an operation of its private or secret key", a, set.Main)
 		}
 	}
@@ -56,7 +57,7 @@ func TestFits(t *testing.T) {
 
 func TestGrantedFindsTheFormThatTheKeySupports(t *testing.T) {
 	for algorithm, want := range map[string]fsm.Action{"aes-256-gcm": fsm.OpEncrypt, "rsa-3072-oaep": fsm.OpEncryptPublic, "ed25519": ""} {
-		if got := keyops.Of(algorithm, "").Granted(fsm.OpEncrypt); got != want {
+		if got := keyops.OfAlgorithm(algorithm).Granted(fsm.OpEncrypt); got != want {
 			t.Errorf("%s: got %q, want %q", algorithm, got, want)
 		}
 	}

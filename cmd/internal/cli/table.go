@@ -188,15 +188,33 @@ func (t *Table) Add(rows []Object) string {
 	if !t.headed {
 		t.headed = true
 		lines = append(lines, t.line(func(c Column) string { return c.Title }))
+		if !slices.ContainsFunc(rows, func(row Object) bool { return !t.endsBlank(row) }) && len(rows) > 0 {
+			lines[0] = lines[0][:len(t.columns)-1]
+		}
 	}
 	for _, row := range rows {
-		lines = append(lines, t.line(func(c Column) string { return t.Cell(c.Value(row)) }))
+		line := t.line(func(c Column) string { return t.Cell(c.Value(row)) })
+		if t.endsBlank(row) {
+			line = line[:len(line)-1]
+		}
+		lines = append(lines, line)
 	}
 	var b strings.Builder
 	for _, line := range lines {
 		b.WriteString(t.padded(line))
 	}
 	return b.String()
+}
+
+// Blank, as the value of a table's last column, leaves the cell out. The heading is left out too if the first page has no other value.
+type Blank struct{}
+
+func (t *Table) endsBlank(row Object) bool {
+	if len(t.columns) == 0 {
+		return false
+	}
+	_, blank := t.columns[len(t.columns)-1].Value(row).(Blank)
+	return blank
 }
 
 func (t *Table) line(text func(Column) string) []string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/report"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -127,7 +128,7 @@ func keyHardware(f *facts, _ arguments, t *tally) {
 
 func keyConfined(f *facts, _ arguments, t *tally) {
 	t.looked(f.eachSecret(t, func(k *vaultpb.Key, v *vaultpb.KeyVersion) {
-		if k.GetObject() != nil {
+		if advice.KindOf(k).HandedOut() {
 			t.problem("%s is handed out to KMIP clients", k.GetName())
 		} else if v.GetExportedAt() != nil {
 			t.problem("%s version %d was exported on %s", k.GetName(), v.GetVersion(), day(v.GetExportedAt().AsTime()))

@@ -32,32 +32,22 @@ var keyDeeds = func() (all []*fsm.Deed) {
 // notOnAKey is done before there is a key, or to many at once.
 var notOnAKey = []fsm.Action{"key.create", "key.import", "key.lockdown", "key.lift-lockdown", fsm.ActionCreateObject}
 
-// managesIssuers is done only to keys that issue.
-var managesIssuers = []fsm.Action{
-	fsm.ActionOf(fsm.SetIssuer{}), fsm.ActionOf(fsm.SetTemplate{}), fsm.ActionOf(fsm.DeleteTemplate{}), fsm.ActionOf(fsm.RevokeIssued{}),
-}
-
-// managesWallets is done only to wallets.
-var managesWallets = []fsm.Action{fsm.ActionOf(fsm.SetWalletRules{}), fsm.ActionOf(fsm.ReleaseWallet{})}
-
 func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).Family() }
 
 func isUse(d *fsm.Deed) bool { return d.Uses() && d.Action != fsm.OpExport }
 
-// managesObjects is done only to KMIP objects.
-var managesObjects = []fsm.Action{fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRestoreObject}
+// ofSomeKinds reports whether an action is a command that only some kinds of key have.
+func ofSomeKinds(a fsm.Action) bool {
+	return slices.ContainsFunc(slices.Collect(fsm.KeyKinds()), func(is *fsm.KeyKind) bool { return slices.Contains(is.Commands, a) })
+}
 
 // fits reports whether an action can be done with a key. Of an algorithm that this program does not know, every use may.
 func fits(d *fsm.Deed, k *vaultpb.Key) bool {
-	switch {
-	case slices.Contains(managesWallets, d.Action):
-		return k.GetWallet() != ""
-	case d.Action == fsm.OpFetch || slices.Contains(managesObjects, d.Action):
-		return k.GetObject() != nil
+	switch is := advice.KindOf(k); {
 	case !isUse(d):
-		return !slices.Contains(notOnAKey, d.Action) && (k.GetIssues() != "" || !slices.Contains(managesIssuers, d.Action))
-	case family(k) == hsm.FamilyUnknown:
-		return k.GetIssues() != "" || d.Action != fsm.OpIssue && d.Action != fsm.OpIssueCA
+		return !slices.Contains(notOnAKey, d.Action) && (is.Allows(d.Action) || !ofSomeKinds(d.Action))
+	case family(k) == hsm.FamilyUnknown && is.Allows(d.Action):
+		return true
 	}
 	return advice.KeyOperations(k).Granted(d.Action) != ""
 }
@@ -72,7 +62,8 @@ type right struct {
 	Who      string     `json:"who"`
 	Key      string     `json:"key"`
 	State    string     `json:"state"` // of the key
-	Kind     string     `json:"kind"`  // use, public (with the public half), or manage
+	KeyKind  string     `json:"key_kind"`
+	Kind     string     `json:"kind"` // use, public (with the public half), or manage
 	Actions  []string   `json:"actions"`
 	May      string     `json:"may"` // yes, sometimes, no
 	Through  string     `json:"through"`
@@ -107,7 +98,8 @@ Lines with the key * show who can change grants, and can therefore obtain any ot
 		Example: "  conclave report access --prefix payments/\n  conclave report access --who bob\n  conclave report access --by person --csv > access.csv\n  conclave report access --unused --since 90d",
 	}
 	r := &review{survey: newSurvey(env, c), holding: map[string][]*vaultpb.Holder{}, needing: map[string][]string{}}
-	out := cli.NewListing(env, c, "key who may through used last_used actions why", "key state who kind actions may through why rules needs used last_used count")
+	out := cli.NewListing(env, c, "key who may through used last_used actions why",
+		"key state who kind actions may through why rules needs used last_used count key_kind")
 	c.Flags().StringVar(&r.who, "who", "", "only the permissions of this person or @group")
 	c.Flags().StringVar(&r.by, "by", "key", "sort by key or by person")
 	listflag.Var(c.Flags(), &r.actions, "action", "only these actions, such as sign,export")
@@ -288,7 +280,7 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 		return needs, nil
 	}
 	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(),
-		k.GetLockdown() != "", k.GetPublicOnly(), k.GetExportable(), k.GetIssues(), k.GetObject().GetState())
+		k.GetLockdown() != "", advice.KindOf(k).Name, k.GetExportable(), k.GetObject().GetState())
 	if known, there := r.needing[alike]; there {
 		return known, nil
 	}
@@ -306,7 +298,7 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 // about completes the lines for one key.
 func (r *review) about(k *vaultpb.Key, rights []right) (all []right) {
 	for _, line := range rights {
-		line.Key, line.State, line.Used = k.GetName(), k.GetState(), "unknown"
+		line.Key, line.State, line.KeyKind, line.Used = k.GetName(), k.GetState(), advice.KindName(k), "unknown"
 		group, secret := fsm.Who(line.Who).IsGroup(), line.Kind == "use"
 		if group && line.May != "no" {
 			r.missed("the people in %s: only their authority knows them", line.Who)
@@ -328,17 +320,14 @@ func (r *review) about(k *vaultpb.Key, rights []right) (all []right) {
 
 // tangRights has a line for each network that a Tang key answers. Tang has no login, so no grant shows who uses such a key.
 func (r *review) tangRights(k *vaultpb.Key) (all []right) {
-	op := fsm.OpTangRecover
-	if family(k) == hsm.FamilySign {
-		op = fsm.OpTangAdvertise
-	}
+	op := advice.KeyOperations(k).Main
 	if r.who != "" || r.unused || !r.asked(op) {
 		return nil
 	}
 	for _, network := range k.GetTangNetworks() {
 		all = append(all, right{
 			Who: "anyone in " + network, Key: k.GetName(), State: k.GetState(), Kind: "use", Actions: []string{op.Verb()},
-			May: "yes", Through: "Tang", Rules: []string{}, Needs: []string{"unknown"}, Used: "unknown",
+			May: "yes", Through: "Tang", Rules: []string{}, Needs: []string{"unknown"}, Used: "unknown", KeyKind: advice.KindName(k),
 		})
 	}
 	return all

@@ -52,7 +52,8 @@ type item struct {
 	Tokens []string `json:"tokens"` // that are limited to it
 	OwnUse string   `json:"own_use"`
 
-	HandedOut bool `json:"handed_out"` // it is a KMIP object
+	HandedOut bool   `json:"handed_out"` // it is a KMIP object
+	Kind      string `json:"kind"`
 }
 
 type version struct {
@@ -94,9 +95,9 @@ The last use refers to the private or secret key. The users of a key are taken f
 		Example: "  conclave report inventory --due 30d\n  conclave report inventory --algorithm rsa-2048\n  conclave report inventory --csv > keys.csv",
 	}
 	s, load := newSurvey(env, c), StrengthsFlag(c)
-	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by",
+	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by kind",
 		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used "+
-			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out")
+			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out kind")
 	var within time.Duration
 	cli.SpanFlag(c, &within, "due",
 		"only keys with a date that has passed or falls within this period: rotation, end of a usage period, CA certificate expiry, "+
@@ -162,7 +163,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 		Created: timeOf(k.GetCreatedAt()), Uses: s.usesOf(name), UsedBy: []string{}, Dates: datesOf(k, s.issuers[name], strength, s.At),
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),
 	}
-	it.HandedOut = k.GetObject() != nil
+	it.HandedOut, it.Kind = advice.KindOf(k).HandedOut(), advice.KindName(k)
 	for _, v := range k.GetVersions() {
 		one := version{v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt())}
 		it.Versions, it.LastUsed = append(it.Versions, one), later(it.LastUsed, one.LastUsed)
@@ -209,7 +210,7 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 	switch {
 	case k.GetPublicOnly():
 		return "unknown: the private half is elsewhere"
-	case k.GetObject() != nil:
+	case advice.KindOf(k).HandedOut():
 		return "only fetches: the key is handed out to KMIP clients, which use it outside"
 	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil || v.GetOrigin() == "imported" }):
 		return "only uses in the cluster: the key is also known outside"

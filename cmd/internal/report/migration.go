@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyops"
@@ -68,7 +70,8 @@ successors that are ready, as input for conclave apply. See conclave help report
 		Example: "  conclave report migration --algorithm rsa-2048 -o yaml\n  conclave report migration --algorithm rsa-2048 --manifest > successors.yaml",
 	}
 	p, load := &planner{survey: newSurvey(env, c)}, StrengthsFlag(c)
-	out := cli.NewListing(env, c, "name algorithm successor plan must_change obstacles", "name algorithm disallowed_after owner successor new_name plan obstacles must_change used_by last_used tokens change commands")
+	out := cli.NewListing(env, c, "name algorithm successor plan must_change obstacles",
+		"name algorithm disallowed_after owner successor new_name plan obstacles must_change used_by last_used tokens change commands kind")
 	manifest := c.Flags().Bool("manifest", false, "print the successors that can be created now, as a file for conclave apply")
 	c.MarkFlagsMutuallyExclusive("manifest", "csv")
 	c.ValidArgsFunction, _ = c.GetFlagCompletionFunc("prefix") // names of keys
@@ -179,19 +182,13 @@ func (p *planner) plan(ctx context.Context, k *vaultpb.Key) (move, error) {
 		}
 	}
 	m.MustChange = append([]string{}, slices.Compact(slices.Sorted(slices.Values(m.MustChange)))...)
-	switch {
+	switch is := advice.KindOf(k); {
 	case !protects(k):
 		m.Plan = retired
 	case m.OwnUse != "":
 		m.Obstacles = append(m.Obstacles, "it is the cluster's own, and this release has no successor for it")
-	case k.GetPublicOnly():
-		m.Obstacles = append(m.Obstacles, "the private half is somebody else's: ask them for a new public key")
-	case len(k.GetTangNetworks()) > 0:
-		m.Obstacles = append(m.Obstacles, "it serves Tang, which has no post-quantum algorithm")
-	case k.GetWallet() != "":
-		m.Obstacles = append(m.Obstacles, "it is a wallet, whose chain accepts no other algorithm")
-	case k.GetIssues() != "":
-		m.Obstacles = append(m.Obstacles, "it issues for others, and this release has no post-quantum authority; for another algorithm make a new one: conclave ca create")
+	case !is.Migrates:
+		m.Obstacles = append(m.Obstacles, cmp.Or(is.NoSuccessor, "it is "+is.Noun+", and this release has no successor for such a key"))
 	case m.Successor == "":
 		m.Obstacles = append(m.Obstacles, "the table of strengths names no successor")
 	default:
@@ -258,7 +255,7 @@ func (p *planner) succeed(ctx context.Context, k *vaultpb.Key, m *move) error {
 func (p *planner) rulesAnew(k *vaultpb.Key, m *move) (denies, grants []string) {
 	reaching := p.grantsOn(m.NewName, m.Class)
 	for _, g := range p.grantsOn(m.Name, m.Class) {
-		for _, op := range keyops.Of(k.GetAlgorithm(), "").All {
+		for _, op := range keyops.OfAlgorithm(k.GetAlgorithm()).All {
 			old := op.Granted()
 			next := becomes[old]
 			if next == "" || !g.Names(old.Deed()) || len(g.Context) > 0 || slices.ContainsFunc(reaching, func(o grant) bool { // only ciphers have a context

@@ -184,8 +184,8 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 	reply, err := a.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name})
 	have, want := specOf(reply.GetKey()), &s.want
 	switch {
-	case kind.Of(err) == kind.NotFound && want.Wallet != "":
-		return conflict("it is a wallet, and needs rules: run conclave wallet create first")
+	case kind.Of(err) == kind.NotFound && !want.kind().Applied:
+		return conflict(cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
 	case kind.Of(err) == kind.NotFound && want.Imported:
 		return conflict("it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
@@ -200,6 +200,8 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return conflict("it is not a wallet for " + want.Wallet + ", and that cannot change: give the new wallet another name")
 	case want.Issues != "" && want.Issues != have.Issues:
 		return conflict("it was not made to issue " + want.Issues + ", and that cannot change: give the new key another name")
+	case want.Kind != "" && want.Kind != have.kind().Name:
+		return conflict("it is " + have.kind().Noun + ", and its kind cannot change to " + want.Kind + ": give the new key another name")
 	case differs(have.Exportable, want.Exportable) && *want.Exportable:
 		return conflict("it is not exportable, and that cannot change: give the new key another name")
 	default:
@@ -344,9 +346,13 @@ func (a *applier) write(ctx context.Context, s *step) (err error) {
 	var reply *vaultpb.KeyReply
 	if s.have == nil {
 		req := &vaultpb.CreateKeyRequest{
-			Name: s.Name, Algorithm: want.Algorithm, Issues: want.Issues, Class: *want.Class, Labels: edit.GetSetLabels(), Description: edit.GetDescription(), Purpose: edit.GetPurpose(),
+			Name: s.Name, Algorithm: want.Algorithm, Class: *want.Class, Labels: edit.GetSetLabels(),
+			Description: edit.GetDescription(), Purpose: edit.GetPurpose(),
 			Links: edit.GetAddLinks(), RotateEvery: edit.GetRotateEvery(), Exportable: want.Exportable != nil && *want.Exportable,
 		}
+		marks := want.kind().Marks
+		req.Issues, req.Derived = string(marks.Issues), marks.Derivation != fsm.DerivationNone
+		req.Convergent = marks.Derivation == fsm.DerivationConvergent
 		if edit = new(vaultpb.UpdateKeyRequest); want.Limit != nil {
 			edit.SetLabels, req.Labels = req.Labels, nil
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -211,14 +212,8 @@ func (j job) skips(k *vaultpb.Key) string {
 	some := func(is func(*vaultpb.KeyVersion) bool) bool { return slices.ContainsFunc(k.GetVersions(), is) }
 	switch j.Action {
 	case "rotate":
-		if k.GetPublicOnly() {
-			return "only its public half is here"
-		}
-		if k.GetWallet() != "" {
-			return "it is a wallet"
-		}
-		if k.GetObject() != nil {
-			return "it is a KMIP object, which only its client replaces"
+		if is := advice.KindOf(k); is.Rotation < fsm.RotatesByHand {
+			return is.WhyNotRotated()
 		}
 		if s := fsm.StateNamed(state); s != fsm.StateActive && (s == fsm.StateSuspended || !slices.Contains(j.States, state)) {
 			return "it is " + state + ", and a new version would put it into use"

@@ -3,10 +3,12 @@ package keys
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
@@ -14,6 +16,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -32,8 +36,21 @@ func keyArg(e *cli.Env, use, short string, run func(cmd *cobra.Command, c *clien
 }
 
 var keyTable = cli.Layout{
-	Brief: []cli.Column{cli.At("name"), cli.At("algorithm"), {Title: "STATE", Value: cli.KeyState}, cli.At("class"), {Title: "AGE", Value: age}},
-	Wide:  append([]cli.Column{cli.At("name"), cli.At("algorithm"), {Title: "STATE", Value: cli.KeyState}}, cli.ColumnsOf("primary_version", "class", "owner", "labels", "created_at", "next_rotation_at")...),
+	Brief: []cli.Column{
+		cli.At("name"), cli.At("algorithm"), keyState, cli.At("class"), {Title: "AGE", Value: age}, {Title: "KIND", Value: specialKind},
+	},
+	Wide: append([]cli.Column{cli.At("name"), cli.At("algorithm"), keyState},
+		cli.ColumnsOf("primary_version", "class", "owner", "labels", "created_at", "next_rotation_at", "kind")...),
+}
+
+var keyState = cli.Column{Title: "STATE", Value: cli.KeyState}
+
+// specialKind is empty for an ordinary key, so that a list of such keys keeps to 80 columns. It returns any as every cli.Column does.
+func specialKind(o cli.Object) any {
+	if o.Get("kind") == "ordinary" {
+		return cli.Blank{}
+	}
+	return o.Get("kind")
 }
 
 func age(o cli.Object) any {
@@ -110,15 +127,34 @@ func keyList(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the keys that you may see", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			return cli.PrintList(cmd, e, &pages, c.ListKeys, query, keyTable)
+			if err := fsm.ValidKinds(query.GetKinds()...); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			return cli.PrintList(cmd, e, &pages, withKinds(c), query, keyTable)
 		}),
 	}
 	cli.ListFilter(e, c, query)
+	listflag.Var(c.Flags(), &query.Kinds, "kind", "only keys of these kinds: "+strings.Join(fsm.KindNames(), ", "))
+	cli.Complete(c, "kind", fsm.KindNames()...)
 	listflag.Var(c.Flags(), &query.Contains, "contains", "only names that contain all of these strings, ignoring case")
 	c.Flags().Var(cli.Period{Into: &query.DueWithin}, "due-within",
 		"only keys due for rotation, activation, expiry or destruction within this time, for example 30d")
 	pages.Flags(c)
 	return c
+}
+
+// withKinds lists keys, and does for a node of release 0.3 or earlier what later ones do: it names each key's kind, and filters by it.
+func withKinds(c *client.Client) func(context.Context, *vaultpb.ListKeysRequest, ...grpc.CallOption) (*vaultpb.ListKeysReply, error) {
+	return func(ctx context.Context, q *vaultpb.ListKeysRequest, options ...grpc.CallOption) (*vaultpb.ListKeysReply, error) {
+		page, err := c.ListKeys(ctx, q, options...)
+		if err == nil {
+			page.Items = slices.DeleteFunc(page.GetItems(), func(k *vaultpb.Key) bool {
+				k.Kind = advice.KindName(k)
+				return len(q.GetKinds()) > 0 && !slices.Contains(q.GetKinds(), k.GetKind())
+			})
+		}
+		return page, err
+	}
 }
 
 func keyHistory(e *cli.Env) *cobra.Command {

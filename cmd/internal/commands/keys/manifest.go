@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -29,6 +30,7 @@ type manifest struct {
 type keySpec struct {
 	Name        string            `json:"name" yaml:"name"`
 	Algorithm   string            `json:"algorithm" yaml:"algorithm"`
+	Kind        string            `json:"kind,omitzero" yaml:"kind"`         // left out where the next three fields say it
 	Imported    bool              `json:"imported,omitzero" yaml:"imported"` // apply must not generate a key in its place
 	Issues      string            `json:"issues,omitzero" yaml:"issues"`
 	Wallet      string            `json:"wallet,omitzero" yaml:"wallet"` // apply must not generate a key without rules in its place
@@ -73,6 +75,9 @@ func specOf(k *vaultpb.Key) keySpec {
 		RotateEvery: new(specSpan(k.GetRotateEvery().AsDuration())), Exportable: new(k.GetExportable() == "yes"),
 		Imported: k.GetPublicOnly() || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" }),
 	}
+	if is := advice.KindOf(k); is.Name != s.kind().Name {
+		s.Kind = is.Name
+	}
 	delete(s.Labels, fsm.UsersLabel)
 	for _, l := range k.GetLinks() {
 		s.Links = append(s.Links, l.GetKind()+"="+l.GetTarget())
@@ -83,6 +88,14 @@ func specOf(k *vaultpb.Key) keySpec {
 	return s
 }
 
+// kind is the one that the description names or implies.
+func (s keySpec) kind() *fsm.KeyKind {
+	if s.Kind != "" {
+		return fsm.KindNamed(s.Kind)
+	}
+	return advice.KindOf(&vaultpb.Key{Issues: s.Issues, Wallet: s.Wallet})
+}
+
 func exportCommand(e *cli.Env) *cobra.Command {
 	query := &vaultpb.ListKeysRequest{}
 	c := &cobra.Command{
@@ -91,8 +104,10 @@ func exportCommand(e *cli.Env) *cobra.Command {
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			m := manifest{Keys: []keySpec{}}
 			add := func(k *vaultpb.Key) {
-				if k.GetObject() == nil { // apply would make an ordinary key of a KMIP object
+				if is := advice.KindOf(k); is.Described {
 					m.Keys = append(m.Keys, specOf(k))
+				} else if !is.Known() {
+					e.Say("warning: key %s is left out, because it is %s", k.GetName(), is.Noun)
 				}
 			}
 			if err := eachSelected(cmd, c, query, add); err != nil {
@@ -168,6 +183,10 @@ func (s keySpec) validate() error {
 	switch {
 	case !hsm.Algorithm(s.Algorithm).Known():
 		return fmt.Errorf("there is no algorithm %.40q; valid algorithms: %s", s.Algorithm, strings.Join(cli.AlgorithmNames(), ", "))
+	case s.Kind != "" && !s.kind().Known():
+		return fsm.ValidKinds(s.Kind)
+	case s.Kind != "" && (s.Issues != "" && s.Issues != string(s.kind().Marks.Issues) || s.Wallet != "" && !s.kind().Marks.Wallet):
+		return fmt.Errorf("its kind is %s, and issues or wallet says otherwise", s.Kind)
 	case s.Class != nil && *s.Class == "":
 		return errors.New("the class is empty")
 	case usersAsLabel:
@@ -202,7 +221,8 @@ func (s keySpec) fits(c *vaultpb.Class) error {
 // command is the key as the cluster would be asked to create it, so that the plan runs the cluster's own checks.
 func (s keySpec) command() fsm.CreateKey {
 	c := fsm.CreateKey{
-		Name: fsm.KeyName(s.Name), Algorithm: s.Algorithm, Issues: fsm.Issues(s.Issues),
+		Name: fsm.KeyName(s.Name), Algorithm: s.Algorithm, Issues: cmp.Or(fsm.Issues(s.Issues), s.kind().Marks.Issues),
+		Derivation:  s.kind().Marks.Derivation,
 		RotateEvery: time.Duration(*cmp.Or(s.RotateEvery, new(specSpan))),
 		Metadata:    fsm.Metadata{Description: *cmp.Or(s.Description, new("")), Purpose: *cmp.Or(s.Purpose, new(""))},
 		Material:    fsm.Material{Exportable: *cmp.Or(s.Exportable, new(false))},

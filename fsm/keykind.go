@@ -1,0 +1,280 @@
+package fsm
+
+import (
+	"iter"
+	"slices"
+	"strings"
+)
+
+// KeyKind is a row of the table of kinds: what a key is, and all that this allows. The zero value of every column allows
+// nothing, so a new kind gets only what its row lists. A key's algorithm, class and state, and the caller's rights, narrow it further.
+// Callers must not modify a row.
+type KeyKind struct {
+	Name  string // in the API, in listings and in the files that export writes
+	Noun  string // completes "the key is …"
+	Marks Marks
+
+	// Uses are the operations that such a key can serve.
+	Uses []Action
+	// Commands are the changes that exist only for such keys.
+	Commands []Action
+	// Protocols show such keys to their clients. Conclave's own API shows every key.
+	Protocols Protocol
+
+	Rotation KeyRotation
+	// NotRotated says why Rotation is less than RotatesByTime.
+	NotRotated string
+	// ClassPeriods: the originator and recipient periods of the key's class end its versions.
+	ClassPeriods bool
+
+	// Described: conclave export lists such keys.
+	Described bool
+	// Applied: conclave apply can create such a key from its description. If not, CreatedBy says what is needed instead.
+	Applied   bool
+	CreatedBy string
+	// Migrates: a key with another algorithm can succeed it. If not, NoSuccessor may say why.
+	Migrates    bool
+	NoSuccessor string
+
+	// Remedies are what a person must do after a compromise, once the key is suspended, reported and, if possible, rotated.
+	Remedies []Remedy
+}
+
+// Marks are the stored fields that decide a key's kind. They are fixed when the key is created.
+type Marks struct {
+	PublicOnly, Object, Wallet, Tang, TangSigner bool
+	Derivation                                   Derivation
+	Issues                                       Issues
+}
+
+// Kind returns the row whose marks are exactly the key's. A tombstone keeps only the mark PublicOnly.
+func (k *Key) Kind() *KeyKind {
+	m := Marks{PublicOnly: k.PublicOnly, Object: k.Object != nil, Wallet: k.Wallet != "", Tang: k.Tang != nil, Issues: k.Issues}
+	m.TangSigner = m.Tang && k.Algorithm == tangSignerAlgorithm
+	if !k.PublicOnly { // there is no secret to derive from
+		m.Derivation = k.Derivation
+	}
+	for i := range keyKinds {
+		if keyKinds[i].Marks == m {
+			return &keyKinds[i]
+		}
+	}
+	return &KeyKind{Name: "unknown", Noun: unknownKind}
+}
+
+// KindName is the name of the key's kind, or empty for a destroyed key whose tombstone does not tell.
+func (k *Key) KindName() string {
+	if k.Destroyed() && !k.PublicOnly {
+		return ""
+	}
+	return k.Kind().Name
+}
+
+// Protocol is a set of the protocols that serve keys of several kinds. KMIP, Tang and the wallets' protocols each have their own uses.
+type Protocol uint8
+
+// The protocols.
+const (
+	ProtocolVault  Protocol = 1 << iota // Vault's API
+	ProtocolAWS                         // the AWS KMS API and the XKS proxy
+	ProtocolPKCS11                      // the PKCS #11 module
+)
+
+// KeyRotation says how a key gets its next version. From RotatesByHand on, the cluster creates or imports it.
+type KeyRotation uint8
+
+// The ways to rotate.
+const (
+	RotatesNever    KeyRotation = iota
+	RotatesByHolder             // the holder of the private key supplies the next public key
+	RotatesByHand               // on request, and before a usage limit is reached
+	RotatesByTime               // also after the key's own period, or that of its class
+)
+
+// Remedy is one step of incident advice. KEY in Command stands for the key's name.
+type Remedy struct{ Step, Command string }
+
+// The remedies that have no fixed text, because they depend on the key and on the cluster. Package incident works them out.
+var (
+	RemedyTrust     = Remedy{Step: "find what trusts a signing key"}
+	RemedyAlgorithm = Remedy{Step: "replace what the algorithm has produced"}
+	RemedyCA        = Remedy{Step: "replace the CA"}
+)
+
+var (
+	ordinaryUses = []Action{
+		OpEncrypt, OpDecrypt, OpDataKey, OpRewrap, OpSign, OpVerify, OpMAC, OpVerifyMAC, OpDerive, OpEncapsulate, OpDecapsulate,
+		OpEncryptPublic, OpExport, OpCertify, OpSealFactor, OpOpenFactor, OpSealCredential, OpOpenCredential,
+	}
+	derivedUses     = []Action{OpEncrypt, OpDecrypt, OpDataKey, OpRewrap, OpExport}
+	derivedRemedies = []Remedy{
+		{"rewrap", "call Rewrap of Conclave's own API with each ciphertext, its version, its context and a reason: conclave help vault-api"},
+	}
+	issuerUses     = []Action{OpIssue, OpIssueCA, OpSignStatus, OpVerify}
+	issuerCommands = []Action{"key.set-issuer", "key.set-template", "key.delete-template", "key.revoke-issued"}
+)
+
+const (
+	unknownKind       = "of a kind that this release does not know"
+	noIssuerSuccessor = "it issues for others, and this release has no post-quantum authority; for another algorithm make a new one: " +
+		"conclave ca create"
+	noTangSuccessor = "it serves Tang, which has no post-quantum algorithm"
+	createdByTang   = "it serves Tang, and needs networks: run conclave tang create first"
+)
+
+// keyKinds is the one place that says what each kind of key allows. The most frequent kind comes first.
+var keyKinds = [...]KeyKind{
+	{
+		Name: "ordinary", Noun: "an ordinary key",
+		Uses: ordinaryUses, Protocols: ProtocolVault | ProtocolAWS | ProtocolPKCS11,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, Applied: true, Migrates: true,
+		Remedies: []Remedy{RemedyTrust, RemedyAlgorithm},
+	},
+	{
+		Name: "public", Noun: "an external public key", Marks: Marks{PublicOnly: true},
+		Uses: []Action{OpVerify, OpEncryptPublic, OpEncapsulate}, Protocols: ProtocolVault | ProtocolAWS,
+		Rotation: RotatesByHolder, NotRotated: "only its public half is here", ClassPeriods: true,
+		Described: true, CreatedBy: "it is marked as imported, so it cannot be generated: run conclave key import first",
+		NoSuccessor: "the private half is somebody else's: ask them for a new public key",
+		Remedies:    []Remedy{RemedyTrust, {"replace", "conclave key rotate KEY --public-file FILE   # its holder's next public key"}},
+	},
+	// The ciphertexts of these two do not name their key, so Amazon's Decrypt could not find it.
+	{
+		Name: "derived", Noun: "derived for each context", Marks: Marks{Derivation: DerivationHKDF},
+		Uses: derivedUses, Protocols: ProtocolVault,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, Applied: true,
+		Remedies: derivedRemedies,
+	},
+	{
+		Name: "convergent", Noun: "convergent", Marks: Marks{Derivation: DerivationConvergent},
+		Uses: derivedUses, Protocols: ProtocolVault,
+		Rotation: RotatesByHand, ClassPeriods: true,
+		NotRotated: "after a rotation, searches by ciphertext would miss every older value. Rotate it by hand, and rewrap the values",
+		Described:  true, Applied: true,
+		Remedies: derivedRemedies,
+	},
+	{
+		Name: "x509-ca", Noun: "an X.509 CA", Marks: Marks{Issues: IssuesX509},
+		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
+		Remedies: []Remedy{RemedyCA},
+	},
+	{
+		Name: "ssh-ca", Noun: "an SSH CA", Marks: Marks{Issues: IssuesSSH},
+		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
+		Remedies: []Remedy{RemedyTrust, {"publish", "conclave ca ssh-trust KEY --dir DIR   # on every machine that trusts it"}},
+	},
+	{
+		Name: "jwt-issuer", Noun: "an issuer of JWTs", Marks: Marks{Issues: IssuesJWT},
+		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
+		Remedies: []Remedy{RemedyTrust, {"publish", "have every verifier fetch the JWKS again: conclave help jwt"}},
+	},
+	// No period of a class ends a wallet, because funds can arrive at any time.
+	{
+		Name: "wallet", Noun: "a wallet", Marks: Marks{Wallet: true},
+		Uses: []Action{OpSignTransfer, OpSignRescue, OpVerify}, Commands: []Action{"key.set-rules", "key.release-wallet"},
+		Protocols:  ProtocolVault | ProtocolAWS,
+		NotRotated: "it is a wallet, and never rotates",
+		Described:  true, CreatedBy: "it is a wallet, and needs rules: run conclave wallet create first",
+		NoSuccessor: "it is a wallet, whose chain accepts no other algorithm",
+		Remedies: []Remedy{
+			{"rescue", "pay everything to its rescue address, with its approvers: conclave wallet sign KEY"},
+			{"reconcile", "conclave wallet history KEY"},
+		},
+	},
+	// A database needs its object for as long as it has data. Only the client creates objects, so no file describes them.
+	{
+		Name: "kmip-object", Noun: "a KMIP object", Marks: Marks{Object: true},
+		Uses: []Action{OpFetch}, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject},
+		Protocols:  ProtocolVault,
+		NotRotated: "it is a KMIP object, which only its client replaces",
+		CreatedBy:  "it is a KMIP object, which only its client creates: remove it from the file",
+		Remedies: []Remedy{
+			{"admit", "conclave grant CLIENT key.exception KEY   # until its client has replaced it, if that must fetch it again"},
+			{"replace", "have its client create a new object, and encrypt its data again under that: conclave help kmip"},
+		},
+	},
+	{
+		Name: "tang", Noun: "a machine's Tang key", Marks: Marks{Tang: true},
+		Uses: []Action{OpTangRecover}, Protocols: ProtocolVault,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, CreatedBy: createdByTang, NoSuccessor: noTangSuccessor,
+		Remedies: []Remedy{
+			{"rebind", "clevis luks regen -d DEVICE -s SLOT   # for each disk, with its passphrase: the old binding no longer unlocks it"},
+			{"reencrypt", "cryptsetup reencrypt DEVICE   # if the attacker may have a copy of the disk's header"},
+		},
+	},
+	{
+		Name: "tang-signer", Noun: "the key that signs a Tang advertisement", Marks: Marks{Tang: true, TangSigner: true},
+		Uses: []Action{OpTangAdvertise}, Protocols: ProtocolVault,
+		Rotation: RotatesByTime, ClassPeriods: true,
+		Described: true, CreatedBy: createdByTang, NoSuccessor: noTangSuccessor,
+		Remedies: []Remedy{
+			{"publish", "conclave tang get MACHINE   # use the new thp for every new binding"},
+			{"rebind", "bind again each disk that was bound since the compromise: conclave help tang"},
+		},
+	},
+}
+
+// KeyKinds lists the table.
+func KeyKinds() iter.Seq[*KeyKind] {
+	return func(yield func(*KeyKind) bool) {
+		for i := range keyKinds {
+			if !yield(&keyKinds[i]) {
+				return
+			}
+		}
+	}
+}
+
+// KindNames lists the names of all kinds.
+func KindNames() (names []string) {
+	for kind := range KeyKinds() {
+		names = append(names, kind.Name)
+	}
+	return names
+}
+
+// KindNamed finds a kind by its name. For the name of a later release's kind, it returns a row that allows nothing.
+func KindNamed(name string) *KeyKind {
+	for kind := range KeyKinds() {
+		if kind.Name == name {
+			return kind
+		}
+	}
+	return &KeyKind{Name: name, Noun: unknownKind}
+}
+
+// ValidKinds accepts names of kinds.
+func ValidKinds(names ...string) error {
+	if len(names) > len(keyKinds) {
+		return invalid("%d kinds of key are named, and there are only %d", len(names), len(keyKinds))
+	}
+	for _, name := range names {
+		if !KindNamed(name).Known() {
+			return invalid("%q is not a kind of key; the kinds are %s", clip(name), strings.Join(KindNames(), ", "))
+		}
+	}
+	return nil
+}
+
+// Known reports whether the row is in the table.
+func (kind *KeyKind) Known() bool { return kind.Noun != unknownKind }
+
+// Allows reports whether the action is one of the kind's uses or commands.
+func (kind *KeyKind) Allows(a Action) bool {
+	return slices.Contains(kind.Uses, a) || slices.Contains(kind.Commands, a)
+}
+
+// ShownBy reports whether the protocol shows such keys.
+func (kind *KeyKind) ShownBy(p Protocol) bool { return kind.Protocols&p != 0 }
+
+// HandedOut reports whether clients get the secret of such a key.
+func (kind *KeyKind) HandedOut() bool { return kind.Allows(OpFetch) }

@@ -1,0 +1,79 @@
+package fsm
+
+import "cmp"
+
+// strictKindLevel is the feature level from which every use that a kind's row does not list is refused.
+const strictKindLevel = 3
+
+// ifNotOfKind words the refusal of a use that the key's kind does not list. The texts and their order are those of levels 1 and 2,
+// which left the remaining cases to the algorithm and to later rules.
+func (a attempt) ifNotOfKind(p Permission) Permission {
+	switch is, op := a.kind.Marks, a.op; {
+	case is.PublicOnly && a.deed.Has(NeedsMaster):
+		return denyUse(CodeUnsupported, "the cluster has only the public key: %s needs the private key", op.Verb())
+	case op == OpIssue || op == OpIssueCA || op == OpSignStatus:
+		return denyUse(CodeUnsupported, notAnIssuer)
+	case is.Issues != "" && op == OpSign:
+		return denyUse(CodeUnsupported, "the key issues %s from templates, and signs nothing else: see conclave ca", is.Issues)
+	case op == OpSignTransfer || op == OpSignRescue:
+		return denyUse(CodeUnsupported, "the key is not a wallet: see conclave wallet create")
+	case is.Wallet:
+		return denyUse(CodeState, "the key is a wallet, which signs only what its rules allow and cannot be used to %s: see conclave wallet sign",
+			op.Verb())
+	case op == OpFetch:
+		return denyUse(CodeUnsupported, "the key is not a KMIP object, and is never handed out")
+	case is.Object:
+		return denyUse(CodeUnsupported, "the key is a KMIP object, which clients fetch: it cannot be used to %s", op.Verb())
+	case op.ServesTang():
+		return denyUse(CodeUnsupported, "the key was not made for this part of Tang: see conclave tang create")
+	case is.Tang:
+		return denyUse(CodeUnsupported, "the key serves Tang and nothing else: see conclave help tang")
+	case a.is(belowStrictKinds) || !a.deed.Uses():
+		return p
+	case op == OpExport: // with the code of every other refused export
+		return denyUse(CodeState, "the key is %s, and can never be exported", a.kind.Noun)
+	}
+	return denyUse(CodeUnsupported, "the key is %s, and cannot be used to %s", a.kind.Noun, a.op.Verb())
+}
+
+const notAnIssuer = "the key is not an issuer: see conclave ca create"
+
+// checkKind refuses a new key whose settings its kind does not allow. The kinds of levels 1 and 2 refuse these earlier, in their own words.
+func (k Key) checkKind(m Material) error {
+	switch kind := k.Kind(); {
+	case !kind.Known():
+		return invalid("the settings of key %s belong to different kinds of key", k.Name)
+	case m.Exportable && !kind.Allows(OpExport):
+		return invalid("key %s is %s, and cannot be exportable", k.Name, kind.Noun)
+	}
+	return k.checkOwnPeriod()
+}
+
+// checkOwnPeriod refuses a rotation period for a key that must not rotate by time.
+func (k Key) checkOwnPeriod() error {
+	switch kind := k.Kind(); {
+	case k.RotateEvery == 0:
+	case k.NoRotation || kind.Rotation == RotatesNever:
+		return k.errNoRotation()
+	case kind.Rotation != RotatesByTime:
+		return invalid("key %s is %s and cannot have a rotation period: %s", k.Name, kind.Noun, kind.WhyNotRotated())
+	}
+	return nil
+}
+
+// errNoRotation is for a key that never rotates, because of its kind or of the setting NoRotation.
+func (k Key) errNoRotation() error {
+	switch kind := k.Kind(); {
+	case kind.Marks.Wallet:
+		return k.errWalletRotation()
+	case kind.Marks.Object:
+		return k.errObjectIsFixed()
+	case k.NoRotation:
+		return invalid("imported key %s does not allow rotation within the cluster (allow_rotation=false): import its next version", k.Name)
+	default:
+		return invalid("key %s cannot be rotated: %s", k.Name, kind.WhyNotRotated())
+	}
+}
+
+// WhyNotRotated is NotRotated, with a default for a row that gives no reason.
+func (kind *KeyKind) WhyNotRotated() string { return cmp.Or(kind.NotRotated, "it is "+kind.Noun) }
