@@ -28,7 +28,7 @@ const (
 // FromPhrase derives an account from an English BIP-39 phrase. It returns the account's private key in PKCS #8, which the caller wipes,
 // and its stored extended key. Case and white space in the phrase do not matter. Errors never quote a word.
 func FromPhrase(phrase, passphrase []byte, account Path) (pkcs8 []byte, extended string, err error) {
-	seed, err := seedOf(phrase, passphrase)
+	seed, err := Seed(phrase, passphrase)
 	if err != nil {
 		return nil, "", err
 	}
@@ -62,7 +62,8 @@ func fingerprint(key *k256.PrivateKey) [4]byte {
 	return [4]byte(btcutil.Hash160(key.CompressedPublicKey()))
 }
 
-func seedOf(phrase, passphrase []byte) ([]byte, error) {
+// Seed checks an English BIP-39 phrase and returns its seed, from which every curve derives its master key. The caller wipes it.
+func Seed(phrase, passphrase []byte) ([]byte, error) {
 	if len(phrase) > MaxPhrase || len(passphrase) > MaxPhrase {
 		return nil, fmt.Errorf("%w: a phrase and its passphrase have at most %d bytes each", ErrInvalid, MaxPhrase)
 	}
