@@ -161,10 +161,6 @@ func (w kindsCluster) lists(is *fsm.KeyKind, name string) {
 	if out := w.do("report migration --prefix " + name + " -o json"); strings.Contains(out, `"plan":"ready"`) != is.Migrates {
 		w.Errorf("report migration: %s", out)
 	}
-	earlier := w.key(name) // as a node of release 0.3 describes it
-	if earlier.Kind = ""; advice.KindOf(earlier) != is {
-		w.Errorf("without its name, the kind is taken for %s", advice.KindOf(earlier).Name)
-	}
 }
 
 // uses checks that listings offer only what the cluster allows, and that it allows nothing beyond the row.
@@ -287,6 +283,11 @@ func TestKindsFromOtherReleases(t *testing.T) {
 	if out := w.do("key list --kind convergent,tang"); strings.Count(out, "\n") != 3 || !strings.Contains(out, " KIND\n") ||
 		!strings.Contains(out, " convergent\n") {
 		t.Errorf("from release 0.3: %s", out)
+	}
+	for name := range strings.FieldsSeq("ordinary public derived convergent x509-ca ssh-ca jwt-issuer wallet kmip-object tang tang-signer") {
+		if out := w.do("key list -o wide --kind " + name); !strings.Contains(out, w.keys[name]) || !strings.HasSuffix(out, " "+name+"\n") {
+			t.Errorf("%s from release 0.3: %s", name, out)
+		}
 	}
 	naming("later")
 	if out := w.do("export -o yaml"); strings.Contains(out, "k/ordinary") {
