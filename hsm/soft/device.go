@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 // Device encrypts a keystore's secret under a key that cannot leave the device. hsm/tpm and hsm/pkcs11 implement it.
@@ -22,12 +23,6 @@ type Device interface {
 	// Unseal reverses Seal. It need not authenticate the blob, which may come from another device. The caller wipes the result.
 	Unseal(blob []byte) ([]byte, error)
 }
-
-// ErrSealingDevice means that the device that seals the keystore is not configured, has failed, or is a different one.
-//
-// The device's own error is included only as text. A missing device must not look like a missing keystore (fs.ErrNotExist), and a wrong
-// device PIN must not look like a wrong keystore PIN (hsm.ErrPIN), after which callers try a second PIN.
-var ErrSealingDevice = errors.New("hsm/soft: the sealing device cannot be used")
 
 // Limits of a deviceSeal, in bytes. A TPM's blob has about 300, and that of an RSA-4096 key about 530.
 const (
@@ -80,15 +75,15 @@ func newDeviceSeal(device Device, random io.Reader) (*deviceSeal, []byte, error)
 	}
 	blob, name, err := device.Seal(secret)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %v", ErrSealingDevice, err)
+		return nil, nil, fmt.Errorf("%w: %v", softfile.ErrSealingDevice, err)
 	}
 	if len(blob) > maxDeviceBlob {
-		return nil, nil, fmt.Errorf("%w: it returned %d bytes, and the limit is %d", ErrSealingDevice, len(blob), maxDeviceBlob)
+		return nil, nil, fmt.Errorf("%w: it returned %d bytes, and the limit is %d", softfile.ErrSealingDevice, len(blob), maxDeviceBlob)
 	}
 	seal := &deviceSeal{name: deviceName(name), blob: blob, check: fromSecret(secret, "check", nil)}
 	returned, err := seal.unsealWith(device)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: it cannot unseal what it has just sealed: %v", ErrSealingDevice, err)
+		return nil, nil, fmt.Errorf("%w: it cannot unseal what it has just sealed: %v", softfile.ErrSealingDevice, err)
 	}
 	return seal, returned, nil
 }
@@ -121,7 +116,7 @@ func (d *deviceSeal) unseal(devices ...Device) ([]byte, error) {
 	if failures == nil {
 		failures = []string{"no device is configured"}
 	}
-	return nil, fmt.Errorf("%w: the keystore is sealed by %s: %s", ErrSealingDevice, d.name, strings.Join(failures, "; "))
+	return nil, fmt.Errorf("%w: the keystore is sealed by %s: %s", softfile.ErrSealingDevice, d.name, strings.Join(failures, "; "))
 }
 
 // SealKeystore rewrites the keystore so that it opens only with the PIN and device, whichever device sealed it before. The token stays in
@@ -174,7 +169,7 @@ func CheckDevice(path string, device Device) error {
 		return err
 	}
 	if head.device == nil {
-		return fmt.Errorf("%w: the keystore is not sealed", ErrSealingDevice)
+		return fmt.Errorf("%w: the keystore is not sealed", softfile.ErrSealingDevice)
 	}
 	_, err = erased(func() (none struct{}, err error) {
 		secret, err := head.device.unseal(device)

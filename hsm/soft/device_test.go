@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 // xorDevice stands in for a device without authentication: with a wrong key, it returns wrong bytes.
@@ -77,7 +78,7 @@ func TestASealedKeystoreNeedsThePINAndTheDevice(t *testing.T) {
 	expectError(t, openCopy(t, file, pin, sealedBy(deviceA)), hsm.ErrPIN)
 	for _, device := range []soft.Device{nil, deviceB, xorDevice{unsealErr: errors.Join(fs.ErrNotExist, hsm.ErrPIN)}} {
 		err := openCopy(t, file, next, sealedBy(device))
-		if !errors.Is(err, soft.ErrSealingDevice) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, hsm.ErrPIN) {
+		if !errors.Is(err, softfile.ErrSealingDevice) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, hsm.ErrPIN) {
 			t.Errorf("with the device %v: %v", device, err)
 		}
 	}
@@ -109,7 +110,7 @@ func TestSealingInPlaceKeepsTheContents(t *testing.T) {
 		t.Errorf("%d more secrets are in memory, want only the device's", grown)
 	}
 	closed(t, token)
-	expectError(t, openCopy(t, keystoreBytes(t, path), pin, sealedBy(deviceA)), soft.ErrSealingDevice)
+	expectError(t, openCopy(t, keystoreBytes(t, path), pin, sealedBy(deviceA)), softfile.ErrSealingDevice)
 	token, err := soft.Open(path, pin, sealedBy(deviceB))
 	expectError(t, err, nil)
 	defer closed(t, token)
@@ -141,7 +142,7 @@ func TestAFailedSealingChangesNothing(t *testing.T) {
 	before, info := keystoreBytes(t, path), token.Info()
 	broken := xorDevice{unsealErr: errors.New("it only encrypts")}
 	expectError(t, token.SealKeystore(t.Context(), []byte("a wrong PIN"), broken), hsm.ErrPIN)
-	expectError(t, token.SealKeystore(t.Context(), pin, broken), soft.ErrSealingDevice)
+	expectError(t, token.SealKeystore(t.Context(), pin, broken), softfile.ErrSealingDevice)
 	expectError(t, os.MkdirAll(filepath.Join(path+".new", "obstacle"), 0o700), nil)
 	expectError(t, token.SealKeystore(t.Context(), pin, deviceA), fs.ErrExist)
 	_, err := token.Storage().StorageEpochs(t.Context())
@@ -150,7 +151,7 @@ func TestAFailedSealingChangesNothing(t *testing.T) {
 	}
 
 	_, err = soft.Create(path+"2", pin, sealedBy(broken))
-	expectError(t, err, soft.ErrSealingDevice)
+	expectError(t, err, softfile.ErrSealingDevice)
 	_, err = os.Stat(path + "2")
 	expectError(t, err, fs.ErrNotExist)
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 // The keystore file, version 1. Everything before the sealed part is the header, and is its associated data:
@@ -34,12 +35,9 @@ const (
 	kdfArgon2id     = 1
 	aeadAES256GCM   = 1
 	saltSize        = 16 // RFC 9106 §3.1
-	headerSize      = len(Magic) + 2 + 1 + 4 + 4 + 1 + saltSize + 1 + 4
+	headerSize      = len(softfile.Magic) + 2 + 1 + 4 + 4 + 1 + saltSize + 1 + 4
 	maxKeystoreSize = headerSize + maxDeviceSeal + maxContents + 64 + sha256.Size
 )
-
-// Magic is what a keystore begins with.
-const Magic = "CNCLVSFT"
 
 // header is what must be known of a file before it can be opened.
 type header struct {
@@ -50,7 +48,7 @@ type header struct {
 
 func (h header) encode(sealedSize int) []byte {
 	b := make([]byte, 0, headerSize)
-	b = append(b, Magic...)
+	b = append(b, softfile.Magic...)
 	version := uint16(formatVersion)
 	if h.device != nil {
 		version = formatDevice
@@ -92,7 +90,7 @@ func parseKeystore(file []byte) (header, []byte, error) {
 func parseHeader(s *cryptobyte.String) (h header, size uint32, err error) {
 	var mark []byte
 	var version uint16
-	if !s.ReadBytes(&mark, len(Magic)) || string(mark) != Magic || !s.ReadUint16(&version) {
+	if !s.ReadBytes(&mark, len(softfile.Magic)) || string(mark) != softfile.Magic || !s.ReadUint16(&version) {
 		return h, 0, fmt.Errorf("%w: not a keystore", hsm.ErrTokenDamaged)
 	}
 	if version > formatDevice { // the checksum at the end of the file, which every format keeps, has ruled out damage
@@ -112,7 +110,7 @@ func parseHeader(s *cryptobyte.String) (h header, size uint32, err error) {
 	if !ok {
 		return h, 0, fmt.Errorf("%w: the header of the keystore is invalid", hsm.ErrTokenDamaged)
 	}
-	if err := h.cost.validate(); err != nil {
+	if err := h.cost.CheckLimits(); err != nil {
 		return h, 0, fmt.Errorf("%w: %v", hsm.ErrTokenDamaged, err) // %v: one sentinel only
 	}
 	return h, size, nil

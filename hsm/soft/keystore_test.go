@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/hsmtest"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 func closed(t *testing.T, token *soft.Token) {
@@ -132,7 +133,7 @@ func TestPIN(t *testing.T) {
 
 func TestCreateRefusals(t *testing.T) {
 	token, path := create(t, cheap())
-	if _, err := soft.Create(path, pin, cheap()); !errors.Is(err, soft.ErrInUse) {
+	if _, err := soft.Create(path, pin, cheap()); !errors.Is(err, softfile.ErrInUse) {
 		t.Errorf("over an open token: %v", err)
 	}
 	closed(t, token)
@@ -193,7 +194,7 @@ func TestBadRandom(t *testing.T) {
 
 func TestOneProcessPerToken(t *testing.T) {
 	token, path := create(t, cheap())
-	if _, err := soft.Open(path, pin, soft.Options{}); !errors.Is(err, soft.ErrInUse) {
+	if _, err := soft.Open(path, pin, soft.Options{}); !errors.Is(err, softfile.ErrInUse) {
 		t.Errorf("a second Open: %v", err)
 	}
 	closed(t, token)
@@ -204,7 +205,7 @@ func TestOneProcessPerToken(t *testing.T) {
 func TestLockHoldsAcrossProcesses(t *testing.T) {
 	if path := os.Getenv("CONCLAVE_TEST_TOKEN"); path != "" {
 		_, err := soft.Open(path, pin, soft.Options{})
-		if !errors.Is(err, soft.ErrInUse) {
+		if !errors.Is(err, softfile.ErrInUse) {
 			t.Errorf("the other process: %v", err)
 		}
 		return

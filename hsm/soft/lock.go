@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/filelock"
 )
-
-// ErrInUse: another Token, in this process or another, has the keystore open. Two writers would lose each other's masters.
-var ErrInUse = errors.New("hsm/soft: the token is open elsewhere")
 
 // acquireLock locks the file beside the keystore. Not the keystore itself: that is replaced by rename, and a lock would stay on
 // the old one. The file is never removed, because removing it would let two processes lock two files of one name.
@@ -19,7 +17,7 @@ func acquireLock(path string) (*os.File, error) {
 		return nil, fmt.Errorf("locking the token: %w", err)
 	}
 	if err := filelock.Try(f); errors.Is(err, filelock.ErrHeld) {
-		return nil, errors.Join(fmt.Errorf("%w: %s", ErrInUse, path), f.Close())
+		return nil, errors.Join(fmt.Errorf("%w: %s", softfile.ErrInUse, path), f.Close())
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("locking the token: %w: %s", err, path), f.Close())
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 // Options configures Create and Open. The zero value is right for production.
@@ -24,43 +25,8 @@ type Options struct {
 	PreviousDevice Device
 }
 
-// Argon2 is a cost of argon2id (RFC 9106).
-type Argon2 struct {
-	Time      uint32 // passes, from 1
-	MemoryKiB uint32 // from 8 per thread
-	Threads   uint8  // from 1
-}
-
-// DefaultArgon2 is the second recommended choice of RFC 9106 §4 with two threads: about 0.1 s, once per start of a process.
-func DefaultArgon2() Argon2 { return Argon2{Time: 3, MemoryKiB: 64 << 10, Threads: 2} }
-
-// Limits of the cost. Open obeys the header of a file before anything in it is authenticated: without them a forged header
-// could claim all memory of the host, or keep a processor busy for days.
-const (
-	maxArgon2Time      = 32
-	maxArgon2MemoryKiB = 512 << 10
-	maxArgon2Threads   = 16
-)
-
-// Validate checks the limits of a cost that somebody chose; zero stands for DefaultArgon2. hsm.ErrInput.
-func (a Argon2) Validate() error {
-	if a == (Argon2{}) {
-		return nil
-	}
-	return a.validate()
-}
-
-func (a Argon2) validate() error {
-	switch {
-	case a.Time < 1 || a.Time > maxArgon2Time:
-		return fmt.Errorf("%w: argon2 with %d passes; use 1 to %d", hsm.ErrInput, a.Time, maxArgon2Time)
-	case a.Threads < 1 || a.Threads > maxArgon2Threads:
-		return fmt.Errorf("%w: argon2 with %d threads; use 1 to %d", hsm.ErrInput, a.Threads, maxArgon2Threads)
-	case a.MemoryKiB < 8*uint32(a.Threads) || a.MemoryKiB > maxArgon2MemoryKiB:
-		return fmt.Errorf("%w: argon2 with %d KiB; use %d to %d", hsm.ErrInput, a.MemoryKiB, 8*uint32(a.Threads), maxArgon2MemoryKiB)
-	}
-	return nil
-}
+// Argon2 is the cost of turning a PIN into the key of a keystore.
+type Argon2 = softfile.Argon2
 
 // Limits of a PIN in bytes. The lower one is that of common PKCS#11 tokens; whether a PIN can be guessed is for whoever lets it be chosen.
 const (
@@ -77,7 +43,7 @@ func validatePIN(pin []byte) error {
 
 func (o Options) withDefaults() Options {
 	if o.Argon2 == (Argon2{}) {
-		o.Argon2 = DefaultArgon2()
+		o.Argon2 = softfile.DefaultArgon2()
 	}
 	if o.Random == nil {
 		o.Random = rand.Reader

@@ -43,7 +43,7 @@ type Token struct {
 // ErrInUse; hsm.ErrInput for a PIN or a cost outside its limits. The caller wipes pin.
 func Create(path string, pin []byte, opt Options) (*Token, error) {
 	opt = opt.withDefaults()
-	if err := errors.Join(validatePIN(pin), opt.Argon2.validate()); err != nil {
+	if err := errors.Join(validatePIN(pin), opt.Argon2.CheckLimits()); err != nil {
 		return nil, err
 	}
 	return locked(path, func(t *Token) error {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
-	"github.com/conclave-vault/conclave/hsm/soft"
 )
 
 // Report is the result.
@@ -81,16 +80,7 @@ cache. If a module reuses freed memory, its memory use shows only for the first 
 func scratch(dir, kind, module string) (token.Token, error) {
 	switch kind {
 	case "soft":
-		pin := make([]byte, 16)
-		defer clear(pin)
-		if _, err := rand.Read(pin); err != nil {
-			return nil, err
-		}
-		t, err := soft.Create(filepath.Join(dir, token.SoftFile), pin, soft.Options{})
-		if err != nil {
-			return nil, err
-		}
-		return t, nil
+		return token.ScratchSoft(dir)
 	case "softhsm":
 		if module == "" {
 			var err error

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
@@ -17,7 +17,7 @@ var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
 
 // secretMarks stand in the first 64 bytes of files with secrets.
 var secretMarks = []string{
-	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", soft.Magic,
+	`"conclave_identity"`, "BEGIN AGE ENCRYPTED", "PuTTY-User-Key-File", softfile.Magic,
 	"\xfe\xed\xfe\xed", "\xce\xce\xce\xce", // Java's JKS and JCEKS
 	"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", // PBES2 (RFC 8018): an encrypted key in DER
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
@@ -143,8 +143,8 @@ type Argon2 struct {
 }
 
 // Cost is the setting as the token takes it.
-func (a Argon2) Cost() soft.Argon2 {
-	return soft.Argon2{Time: a.Passes, MemoryKiB: a.MemoryKiB, Threads: a.Threads}
+func (a Argon2) Cost() softfile.Argon2 {
+	return softfile.Argon2{Time: a.Passes, MemoryKiB: a.MemoryKiB, Threads: a.Threads}
 }
 
 // PKCS11 names a token of a module.

@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm/protection"
-	"github.com/conclave-vault/conclave/hsm/soft"
 )
 
 const (
@@ -25,7 +24,7 @@ func (c *checkup) keyProtection() Result {
 	if c.cfg.HSM.Type != config.SoftType {
 		return good(protectionName, "%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
 	}
-	model, err := soft.Model(datadir.TokenPath(c.cfg.DataDir))
+	model, err := token.Model(c.cfg)
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return absent(protectionName, "unknown: %v", err)
@@ -101,6 +100,6 @@ func (c *checkup) pendingSeal(keystoreExists bool) Result {
 // sealedByTPM reports whether the keystore needs a TPM as well as the PIN, or will when it is created.
 // A PKCS #11 device does not count, because a stolen disk may hold all that is needed to reach it over the network.
 func (c *checkup) sealedByTPM() bool {
-	model, err := soft.Model(datadir.TokenPath(c.cfg.DataDir))
+	model, err := token.Model(c.cfg)
 	return c.cfg.HSM.Soft.SealedBy.TPM != "" && (errors.Is(err, fs.ErrNotExist) || protection.Of(model) == protection.SealedKeystore)
 }

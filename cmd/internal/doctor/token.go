@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
@@ -52,9 +52,9 @@ func checkHSM(ctx context.Context, cfg config.Config) Result {
 		return absent(hsmName, "%v", err)
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		return fail(hsmName, err.Error(), "see the PIN check")
-	case errors.Is(err, soft.ErrInUse):
+	case errors.Is(err, softfile.ErrInUse):
 		return inUse(thisHost().lockHolder(path + ".lock"))
-	case errors.Is(err, soft.ErrSealingDevice):
+	case errors.Is(err, softfile.ErrSealingDevice):
 		return fail(hsmName, err.Error(), sealingAdvice)
 	case errors.Is(err, hsm.ErrTokenNewer):
 		return fail(hsmName, err.Error(), "run the doctor of the release that wrote it")

@@ -20,7 +20,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keywrap"
-	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/pki"
 )
@@ -96,7 +95,7 @@ func (ca *formerCA) commands(ctx context.Context, master *hsm.Master, self fsm.N
 	}
 	id := uuid.NewString()
 	var w hsm.WrappedKey
-	err = token.WithTemporary(func(t *soft.Token) (err error) { // not every device can import
+	err = token.WithTemporary(func(t token.Embedded) (err error) { // not every device can import
 		w, err = wrap(ctx, t, master, hsm.Binding{ClusterID: ca.cluster, KeyID: id, Version: 1, Algorithm: hsm.ECDSAP256}, ca.key)
 		return err
 	})
@@ -115,7 +114,7 @@ func (ca *formerCA) commands(ctx context.Context, master *hsm.Master, self fsm.N
 }
 
 // wrap wraps a private key under the master.
-func wrap(ctx context.Context, t *soft.Token, master *hsm.Master, b hsm.Binding, key []byte) (w hsm.WrappedKey, err error) {
+func wrap(ctx context.Context, t token.Embedded, master *hsm.Master, b hsm.Binding, key []byte) (w hsm.WrappedKey, err error) {
 	if err := t.ImportMaster(ctx, master, nil); err != nil {
 		return w, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/fips"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/hsm/tpm"
 )
 
@@ -65,7 +66,7 @@ func softOptions(cfg config.Config, careful bool) soft.Options {
 
 func openSoft(cfg config.Config, pin []byte, careful bool) (Token, error) {
 	t, err := soft.Open(softPath(cfg), pin, softOptions(cfg, careful))
-	if errors.Is(err, soft.ErrSealingDevice) {
+	if errors.Is(err, softfile.ErrSealingDevice) {
 		err = fmt.Errorf("%w. Check the settings in hsm.soft.sealed_by, then the device. "+
 			"If its key is lost, you must replace the node (conclave help sealed-keystore)", err)
 	}
@@ -97,3 +98,6 @@ func SealKeystore(ctx context.Context, cfg config.Config, t Token, pin []byte) e
 	}
 	return embedded.SealKeystore(ctx, pin, sealingDevice(cfg.HSM.Soft.SealedBy, false))
 }
+
+// Model returns the model of the node's embedded token. It reads only the keystore's header, so it also works beside a running node.
+func Model(cfg config.Config) (string, error) { return soft.Model(softPath(cfg)) }

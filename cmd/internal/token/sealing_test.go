@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 const devicePIN = "the device's PIN"
@@ -32,7 +32,7 @@ func noError(t *testing.T, err error) {
 
 func sealingFails(t *testing.T, err error, words string) {
 	t.Helper()
-	if !errors.Is(err, soft.ErrSealingDevice) || !strings.Contains(err.Error(), words) {
+	if !errors.Is(err, softfile.ErrSealingDevice) || !strings.Contains(err.Error(), words) {
 		t.Errorf("got %v, want an error of the device with %q", err, words)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/textfile"
 	"github.com/conclave-vault/conclave/vault/wholefile"
 )
@@ -153,7 +153,7 @@ func advised(cfg config.Config, file string, err error) error {
 			"command tries none until somebody has logged in: conclave server does, with the right PIN, or the vendor's tool", err, file)
 	case errors.Is(err, hsm.ErrPIN):
 		return fmt.Errorf("%w; put the token's PIN where hsm.pin of %s says", err, file)
-	case errors.Is(err, soft.ErrInUse):
+	case errors.Is(err, softfile.ErrInUse):
 		return fmt.Errorf("%w: by the node, which is starting or stopping, or by another program; try again when it is done", err)
 	case errors.Is(err, fs.ErrNotExist) && cfg.HSM.Type == config.PKCS11Type:
 		return fmt.Errorf("%w; correct hsm.pkcs11 of %s, or make the token: conclave hsm init --config %s", err, file, file)
@@ -186,7 +186,7 @@ func probeCommand(env *cli.Env) *cobra.Command {
 			if report {
 				err = printReport(env, p, err)
 			}
-			if errors.Is(err, soft.ErrInUse) {
+			if errors.Is(err, softfile.ErrInUse) {
 				return fmt.Errorf("%w; the embedded token can be probed only while the node is stopped. "+
 					"To check a running node, run: conclave doctor --config %s", err, file)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
-	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/hsm/softfile"
 )
 
 func TestProbingARunningNodePointsToDoctor(t *testing.T) {
@@ -37,7 +37,7 @@ func TestProbingARunningNodePointsToDoctor(t *testing.T) {
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"--config", file})
 	err = cmd.ExecuteContext(t.Context())
-	if !errors.Is(err, soft.ErrInUse) || !strings.Contains(err.Error(), "conclave doctor") || strings.Contains(err.Error(), "starting") {
+	if !errors.Is(err, softfile.ErrInUse) || !strings.Contains(err.Error(), "conclave doctor") || strings.Contains(err.Error(), "starting") {
 		t.Errorf("got %v, want advice for a running node", err)
 	}
 }
