@@ -3,7 +3,6 @@ package transit
 import (
 	"encoding/base64"
 	"slices"
-	"unsafe"
 
 	vector "github.com/segmentio/asm/base64"
 )
@@ -27,7 +26,8 @@ func (r *request) plaintextOf(p *params) []byte {
 	if p == r.params {
 		if text := p.text("plaintext"); len(text) >= leastBulk && len(text) <= maxPooledAnswer {
 			room := r.scratch.plaintext.take(std.DecodedLen(len(text)))
-			if n, err := vector.StdEncoding.Decode(room[:cap(room)], unsafe.Slice(unsafe.StringData(text), len(text))); err == nil {
+			encoded := append(r.scratch.encoded.take(len(text)), text...) // the decoder reads bytes
+			if n, err := vector.StdEncoding.Decode(room[:cap(room)], encoded); err == nil {
 				return room[:n]
 			}
 		}

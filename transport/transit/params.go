@@ -53,7 +53,7 @@ func readParams(r *http.Request, room *scratch) (*params, error) {
 	if err == nil && isForm(r, text) {
 		return readForm(text)
 	}
-	// The values share the body, which does not change before scratch.release. A copy of a large one would cost as much as reading it.
+	// The values share the body, which does not change before scratch.release. scripts/trustedcore_test.go has the cost of a copy.
 	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text)), room); ok && err == nil {
 		return newParams(values), nil
 	}

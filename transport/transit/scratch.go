@@ -11,6 +11,7 @@ type scratch struct {
 	fields  spare[field]
 	batch   spare[*params]
 	results spare[result]
+	encoded spare[byte] // the plaintext in base64
 
 	plaintext spare[byte]
 	// settled: the request was one encryption or decryption that succeeded at once, so no call still refers to its body or its plaintext.
@@ -34,6 +35,7 @@ func (s *scratch) release(body io.Reader) {
 	s.fields.release()
 	s.batch.release()
 	s.results.release()
+	s.encoded.release()
 	scratches.Put(s)
 }
 
