@@ -58,7 +58,7 @@ var Contents = []Section{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
 	}},
 	{"Design", "design", []string{
-		"architecture", "security-model", "performance",
+		"architecture", "security-model", "trusted-core", "performance",
 	}},
 }
 

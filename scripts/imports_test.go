@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -13,14 +14,14 @@ import (
 const module = "github.com/conclave-vault/conclave/"
 
 type listed struct {
-	ImportPath, Dir   string
-	Imports           []string
-	GoFiles, CgoFiles []string
+	ImportPath, Dir                   string
+	Imports                           []string
+	GoFiles, CgoFiles, IgnoredGoFiles []string
 }
 
 func packages(t *testing.T) []listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,GoFiles,CgoFiles", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,GoFiles,CgoFiles,IgnoredGoFiles", "./...")
 	cmd.Dir = ".."
 	out, err := cmd.Output()
 	if err != nil {
@@ -32,6 +33,9 @@ func packages(t *testing.T) []listed {
 		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
 			return all
 		} else if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.ReadDir(p.Dir); err != nil { // Go's test cache does not see what go list reads, but it sees this
 			t.Fatal(err)
 		}
 		all = append(all, p)
