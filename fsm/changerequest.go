@@ -119,7 +119,7 @@ func (x *execution) approved() error {
 		return next.open(x, all)
 	}
 	r := all[i]
-	if r.Basis != next.Basis {
+	if !x.stands(r, next) {
 		r.end(x, RequestOutdated, "its object, or who must approve it, has changed")
 		return refuse(CodeConflict, "request %s was not executed: its object, or who must approve it, has changed since it was opened; "+
 			"repeat the command to open a new request", r.ID())
@@ -171,27 +171,6 @@ func (x *execution) request() (*ChangeRequest, error) {
 	return &ChangeRequest{Needs: needs, Why: x.why(trial.probe.Why), By: x.entry.Actor, With: x.requester().origin(), Request: warrant.Request{
 		Requester: string(x.entry.Actor), Epoch: x.state.cluster.Epoch, Index: x.index, Expires: int64(x.state.now.Add(RequestLife)), Command: command, Basis: x.basis(needs),
 	}}, nil
-}
-
-// basis is the hash of what approvers take for granted: the rules, the key with its class and its lockdowns, and what else the command says.
-func (x *execution) basis(needs []Approval) [32]byte {
-	all := []any{needs}
-	if on := x.state.Concerned(x.entry.Command); on.Class != "" { // of a new key: a class without keys can be deleted, and its name given to another
-		all = append(all, x.state.Classes().Record(on.Class))
-	} else if on.Key != nil {
-		k := *on.Key
-		k.Revision, k.Barrier = 0, Barrier{} // they move when a change comes into force
-		k.Versions = slices.Clone(k.Versions)
-		for i := range k.Versions { // and these when the master is rotated
-			v := &k.Versions[i]
-			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
-		}
-		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), func(l Lockdown) bool { return !x.state.cluster.locks(l.Selector, on.Key) }))
-	}
-	if c, ok := x.entry.Command.(interface{ basis(*State) any }); ok {
-		all = append(all, c.basis(x.state))
-	}
-	return sha256.Sum256(must(encoding.Marshal(append(all, x.named()))))
 }
 
 // requester is the credential that the cluster has issued to the caller; zero for custodians, and for whom others vouch.

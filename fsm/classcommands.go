@@ -34,8 +34,9 @@ func (c SetKeyClass) key() KeyName { return c.Name }
 func (c SetKeyClass) basis(s *State) any {
 	return []any{s.Classes().Record(c.Class), s.Access().ids(func(g *Grant) bool { return g.Scope == ScopeOfClass(c.Class) })}
 }
-func (c UpdateClass) basis(s *State) any {
-	return []any{s.Classes().Record(c.Class.Name), s.cluster.Moved, s.cluster.Lockdowns}
+func (c UpdateClass) basis(s *State) any { return c.premises(s, s.cluster.Lockdowns) }
+func (c UpdateClass) premises(s *State, lockdowns []Lockdown) premises {
+	return premises{s.Classes().Record(c.Class.Name), s.cluster.Moved, lockdowns}
 }
 func (c DeleteClass) basis(s *State) any { return s.Classes().Record(c.Name) }
 

@@ -29,7 +29,7 @@
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends,
 //	                       allowances, amount
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
-//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, words
+//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, words
 //	nodes                  nodes, capability, serving, authority, restart, view
 //	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master
 //	restore and migration  epoch, held, again, taint, migration
