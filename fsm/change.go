@@ -33,6 +33,8 @@ type ChangeKey struct {
 	After      time.Duration `cbor:"6,keyasint,omitempty"` // destroy only; zero: the class minimum
 	// Taints are of the versions that a compromise was about. Only the command in its event has them.
 	Taints []Taint `cbor:"7,keyasint,omitempty"`
+	// RefuseSignatures is for a compromise: see KeyVersion.SignaturesRefused. It also applies to versions that were reported earlier.
+	RefuseSignatures bool `cbor:"8,keyasint,omitempty" level:"3"`
 }
 
 func (c ChangeKey) key() KeyName { return c.Name }
@@ -153,7 +155,7 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
-			From: v.State.String(), To: to.String(), Reason: c.Reason, Detail: changeDetail(c, k.Versions[i]),
+			From: v.State.String(), To: to.String(), Reason: c.Reason, Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail(),
 		})
 	}
 	earlier := c.Action == ActionResume && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Suspended().Index != 0 }) // it may have put the date off
@@ -222,6 +224,18 @@ func changeDetail(c ChangeKey, v KeyVersion) string {
 	}
 }
 
+func (c ChangeKey) signaturesDetail() string {
+	if c.RefuseSignatures {
+		return " signatures=refused"
+	}
+	return ""
+}
+
+// onlyRefusesSignatures reports whether the version's compromise is recorded already, and the command adds the refusal to it.
+func (c ChangeKey) onlyRefusesSignatures(v KeyVersion) bool {
+	return c.RefuseSignatures && !v.SignaturesRefused && !v.CompromisedAt.IsZero()
+}
+
 // check checks what the action demands of the order itself, and fills in the class's waiting time.
 func (c ChangeKey) check(x *execution, k Key) (ChangeKey, error) {
 	c, err := c.checkReason(x)
@@ -230,6 +244,9 @@ func (c ChangeKey) check(x *execution, k Key) (ChangeKey, error) {
 	}
 	if err := c.checkOccurred(x); err != nil {
 		return c, err
+	}
+	if c.RefuseSignatures && c.meaning() != ActionCompromise {
+		return c, invalid("only the report of a compromise can refuse signatures: give the reason key-compromise")
 	}
 	if len(c.Taints) > 0 {
 		return c, invalid("the cluster computes the hashes of compromised versions; a command must not supply them")

@@ -316,6 +316,8 @@ type KeyVersion struct {
 	// Aliases are other values of materialHash by which a secret may have twins: with the other Exportable if it was imported, and under former masters.
 	// They outlive the material only beside Tainted.
 	Aliases [][]byte `cbor:"24,keyasint,omitempty"`
+	// SignaturesRefused: the version is compromised, and verifies no signature or MAC, not even with a warning. It is never taken back.
+	SignaturesRefused bool `cbor:"25,keyasint,omitempty" level:"3"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

@@ -47,6 +47,7 @@ var stops = [...]struct {
 	{notOfKind, attempt.ifNotOfKind},
 	{destroyedByClient, attempt.ifDestroyedByClient},
 	{always, attempt.ifInvalid},
+	{signaturesRefused, attempt.ifSignaturesRefused},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
 	{publicOnly, attempt.ifPartnerKeyStopped},
@@ -67,6 +68,7 @@ const (
 	notOfKind                      // the row of the key's kind does not list the use
 	belowStrictKinds               // see strictKindLevel
 	destroyedByClient              // see DestroyObject
+	signaturesRefused              // the use is a verification, and KeyVersion.SignaturesRefused is set
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
 	neverExportable                // see Key.NeverExportable
@@ -107,6 +109,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	a.note(publicOnly, k.PublicOnly)
 	a.note(notOfKind, !slices.Contains(a.kind.Uses, op))
 	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
+	a.note(signaturesRefused, v.SignaturesRefused && (op == OpVerify || op == OpVerifyMAC))
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)
@@ -146,6 +149,10 @@ func (a attempt) ifInvalid(p Permission) Permission {
 		return denyUse(CodeInvalid, "the reason must be at most %d bytes of UTF-8 without control characters", MaxReason)
 	}
 	return p
+}
+
+func (a attempt) ifSignaturesRefused(Permission) Permission {
+	return denyUse(CodeState, "the key version is compromised, and its signatures and MACs are refused: have the message signed again")
 }
 
 // ifPaused demands that the use is also allowed for a suspended version. New protection and verification go by the state alone.

@@ -24,6 +24,9 @@ func (c ChangeKey) logTaints(x *execution, k Key, fit []Version) {
 	for _, n := range fit {
 		v := k.Versions[n-1]
 		t := Taint{Version: n, Hash: v.compromised(c, x.state.now).Tainted, Partner: k.PublicOnly}
+		if c.onlyRefusesSignatures(v) { // its material may be gone
+			t.Hash = v.Tainted
+		}
 		if len(v.PublicKey) == 0 {
 			t.Generation = v.Generation
 		}

@@ -39,6 +39,9 @@ func compromiseTarget(from KeyState) (KeyState, bool) {
 func targetOf(c ChangeKey, v KeyVersion) (KeyState, bool) {
 	switch action := c.meaning(); action {
 	case ActionCompromise:
+		if c.onlyRefusesSignatures(v) {
+			return v.State, true
+		}
 		if v.State == StateDestroyScheduled { // it stays so, and a cancel finds it compromised
 			return StateDestroyScheduled, v.Before != StateCompromised
 		}
@@ -94,6 +97,10 @@ func revokedAs(reason string) Action {
 
 // changed returns v after c, at an index and a log time; to is what targetOf said.
 func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) KeyVersion {
+	if c.onlyRefusesSignatures(v) {
+		v.SignaturesRefused = true
+		return v
+	}
 	from := v.State
 	v = v.stillSuspended()
 	if from == to && c.Action == ActionSuspend {
@@ -143,7 +150,7 @@ func changed(v KeyVersion, c ChangeKey, to KeyState, index uint64, now Time) Key
 }
 
 func (v KeyVersion) compromised(c ChangeKey, now Time) KeyVersion {
-	v.CompromisedAt, v.OccurredAt = now, c.OccurredAt
+	v.CompromisedAt, v.OccurredAt, v.SignaturesRefused = now, c.OccurredAt, c.RefuseSignatures
 	if !v.State.Destroyed() { // else there is nothing to know it by
 		v.Tainted = materialHash(v.PublicKey, v.Blob)
 	}

@@ -23,7 +23,9 @@ func Lasting(req *vaultpb.ChangeKeyRequest) string {
 	default:
 		return ""
 	}
-	if compromises(req) {
+	if compromises(req) && req.GetRefuseSignatures() {
+		return what + " will be permanently marked as compromised, and none of its signatures or MACs will verify again, not even genuine ones."
+	} else if compromises(req) {
 		return what + " will be permanently marked as compromised: it can no longer protect data, " +
 			"and the data that it protected is considered exposed."
 	}
@@ -59,8 +61,8 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	kept := "what they encrypted or authenticated stays readable for administrators and anyone who is granted key.exception, with a " +
 		"reason that is logged (--reason)"
 	if hsm.Algorithm(k.GetAlgorithm()).Family() == hsm.FamilySign {
-		kept = "signatures still verify, with a warning: both existing signatures and an attacker's"
-		if k.GetPublicOnly() {
+		kept = "signatures still verify, with a warning: both existing signatures and an attacker's; --refuse-signatures makes them fail"
+		if k.GetPublicOnly() || req.GetRefuseSignatures() {
 			kept = "no signature verifies under them any more"
 		}
 	}

@@ -109,7 +109,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 		Version: uint32(v.Version), State: v.State.String(), Reason: v.Reason, CreatedAt: stamp(v.CreatedAt), ActivatedAt: stamp(v.ActivatedAt),
 		ChangedAt: stamp(v.ChangedAt), CompromisedAt: stamp(v.CompromisedAt), OccurredAt: stamp(v.OccurredAt), DestroyAt: stamp(v.DestroyAt),
 		MasterGeneration: v.Generation, MadeInSoftware: v.MadeInSoftware, Origin: originToPB(v), Exportable: v.Exportable, Destruction: destructionToPB(v.Destruction),
-		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy,
+		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
 	}, v.Dates)
 }
 
@@ -134,7 +134,7 @@ var actions = map[vaultpb.KeyAction]fsm.Action{
 func changeFromPB(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
 	return fsm.ChangeKey{
 		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Action: actions[r.GetAction()], Reason: r.GetReason(),
-		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()),
+		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()), RefuseSignatures: r.GetRefuseSignatures(),
 	}
 }
 

@@ -2,11 +2,13 @@ package api
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -31,7 +33,10 @@ func (s cryptoServer) Sign(ctx context.Context, r *vaultpb.SignRequest) (*vaultp
 	})
 }
 
-func (s cryptoServer) verifyReply(o vault.Output, valid bool, err error) (*vaultpb.VerifyReply, error) {
+func (s cryptoServer) verifyReply(o vault.Output, valid, strict bool, err error) (*vaultpb.VerifyReply, error) {
+	if err == nil && valid && strict && o.Warning != "" {
+		return nil, fmt.Errorf("%w: it verifies under version %d of key %s, but %s", guard.ErrKeyState, o.Version, o.Key, o.Warning)
+	}
 	return &vaultpb.VerifyReply{
 		Valid: valid, Key: string(o.Key), Version: uint32(o.Version), Warning: o.Warning, Node: s.node, Index: o.Index,
 	}, err
@@ -41,7 +46,8 @@ func (s cryptoServer) verifyReply(o vault.Output, valid bool, err error) (*vault
 func (s cryptoServer) Verify(ctx context.Context, r *vaultpb.VerifyRequest) (*vaultpb.VerifyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.VerifyReply, error) {
 		in := signInput(r.GetData(), r.GetPrehashed(), r.GetScheme())
-		return s.verifyReply(s.vault.Crypto.Verify(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), in, r.GetSignature()))
+		o, valid, err := s.vault.Crypto.Verify(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), in, r.GetSignature())
+		return s.verifyReply(o, valid, r.GetStrict(), err)
 	})
 }
 
@@ -58,7 +64,9 @@ func (s cryptoServer) Mac(ctx context.Context, r *vaultpb.MacRequest) (*vaultpb.
 // VerifyMac implements vaultpb.CryptoServer.
 func (s cryptoServer) VerifyMac(ctx context.Context, r *vaultpb.VerifyMacRequest) (*vaultpb.VerifyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.VerifyReply, error) {
-		return s.verifyReply(s.vault.Crypto.VerifyMAC(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetData(), r.GetMac(), r.GetReason()))
+		name, version := fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion())
+		o, valid, err := s.vault.Crypto.VerifyMAC(ctx, c, name, version, r.GetData(), r.GetMac(), r.GetReason())
+		return s.verifyReply(o, valid, r.GetStrict(), err)
 	})
 }
 

@@ -48,6 +48,8 @@ type SignatureKey struct {
 	Digest bool
 	// Prehash signs the SHA-512 digest of the input as the message. Ed25519 and ML-DSA need it above 1 MiB. The verifier must do the same.
 	Prehash bool
+	// Strict makes a verification fail with kind.KeyState if the signature is that of a suspended, compromised or held version.
+	Strict bool
 }
 
 func (k SignatureKey) validate() error {
@@ -242,6 +244,7 @@ func (c *Client) VerifyFile(ctx context.Context, src io.Reader, signature []byte
 		}
 	}
 	req := &vaultpb.VerifyRequest{Name: key.Name, Version: key.Version, Scheme: cmp.Or(key.Scheme, s.suite.scheme), Signature: signature}
+	req.Strict = key.Strict
 	if req.Data, req.Prehashed, err = s.data(token.header); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,10 +24,24 @@ func Suspend(key *vaultpb.Key) *vaultpb.IncidentStep {
 	return step("suspend", inUse && !suspended, "conclave key suspend "+key.GetName()+" --reason TEXT")
 }
 
-// Record is the second step: it marks every version as compromised.
-func Record(key *vaultpb.Key) *vaultpb.IncidentStep {
+// Record is the second step: it marks every version as compromised, and refuses their signatures if that is asked for.
+func Record(key *vaultpb.Key, refuseSignatures bool) *vaultpb.IncidentStep {
 	unrecorded := anyVersion(key, func(s fsm.KeyState) bool { return s.After(fsm.ActionCompromise) == fsm.StateCompromised })
-	return step("record", unrecorded, "conclave key revoke "+key.GetName()+" --reason key-compromise")
+	command := "conclave key revoke " + key.GetName() + " --reason key-compromise"
+	if refuseSignatures {
+		return step("record", unrecorded || len(stillVerifying(key)) > 0, command+" --refuse-signatures")
+	}
+	return step("record", unrecorded, command)
+}
+
+// stillVerifying lists the compromised versions whose signatures are not refused.
+func stillVerifying(key *vaultpb.Key) (numbers []string) {
+	for _, v := range key.GetVersions() {
+		if v.GetCompromisedAt() != nil && !v.GetSignaturesRefused() {
+			numbers = append(numbers, fmt.Sprint(v.GetVersion()))
+		}
+	}
+	return numbers
 }
 
 // Rotate is the third step. It is nil if the cluster cannot create the key's next version.
@@ -38,7 +53,7 @@ func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
 }
 
 func containment(key *vaultpb.Key) []*vaultpb.IncidentStep {
-	steps := []*vaultpb.IncidentStep{Suspend(key), Record(key)}
+	steps := []*vaultpb.IncidentStep{Suspend(key), Record(key, false)}
 	if rotate := Rotate(key); rotate != nil {
 		steps = append(steps, rotate)
 	}

@@ -39,6 +39,7 @@ func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 	if key.GetNoRotation() && is.Rotation >= fsm.RotatesByHand {
 		in.yours("import", "import a next version from the key's other holder: conclave help move-from-vault")
 	}
+	in.offerRefusal()
 	for _, remedy := range is.Remedies {
 		switch remedy {
 		case fsm.RemedyTrust:
@@ -55,6 +56,23 @@ func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 		in.missing("the steps for this kind of key", fmt.Errorf("the key is %s", is.Noun))
 	}
 	return in.Findings
+}
+
+// offerRefusal is for a key whose compromised versions would still verify here. A partner's public key refuses by itself.
+func (in *inquiry) offerRefusal() {
+	ops, name := advice.KeyOperations(in.key), in.key.GetName()
+	if in.key.GetPublicOnly() || !ops.Has(fsm.OpVerify) && !ops.Has(fsm.OpVerifyMAC) {
+		return
+	}
+	const revoke = "conclave key revoke %s --version %s --reason key-compromise --refuse-signatures"
+	switch versions := stillVerifying(in.key); {
+	case len(versions) == 1:
+		in.yours("refuse", fmt.Sprintf(revoke, name, versions[0]))
+	case len(versions) > 1:
+		in.yours("refuse", fmt.Sprintf(revoke, name, "N")+"   # for N = "+strings.Join(versions, ", "))
+	case !slices.ContainsFunc(in.key.GetVersions(), (*vaultpb.KeyVersion).GetSignaturesRefused):
+		in.yours("refuse", "add --refuse-signatures to the report, or the attacker's signatures verify here with a warning")
+	}
 }
 
 // noteRelying notes what relies on the signatures of a key. It notes nothing for a key that does not sign.

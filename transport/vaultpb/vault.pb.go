@@ -2770,16 +2770,19 @@ func (x *Link) GetTarget() string {
 }
 
 type ChangeKeyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // 0: the whole key
-	Action        KeyAction              `protobuf:"varint,4,opt,name=action,proto3,enum=conclave.vault.v1.KeyAction" json:"action,omitempty"`
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	OccurredAt    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=occurred_at,json=occurredAt,proto3" json:"occurred_at,omitempty"` // compromise: when it is believed to have happened
-	After         *durationpb.Duration   `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`                             // destroy: how long it stays scheduled; absent: the class minimum
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	RequestId  string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name       string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Version    uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // 0: the whole key
+	Action     KeyAction              `protobuf:"varint,4,opt,name=action,proto3,enum=conclave.vault.v1.KeyAction" json:"action,omitempty"`
+	Reason     string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	OccurredAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=occurred_at,json=occurredAt,proto3" json:"occurred_at,omitempty"` // compromise: when it is believed to have happened
+	After      *durationpb.Duration   `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`                             // destroy: how long it stays scheduled; absent: the class minimum
+	// Compromise: every verification with these versions fails from now on, through every protocol. It also applies to versions that were
+	// reported earlier, cannot be undone, and needs feature level 3.
+	RefuseSignatures bool `protobuf:"varint,8,opt,name=refuse_signatures,json=refuseSignatures,proto3" json:"refuse_signatures,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ChangeKeyRequest) Reset() {
@@ -2859,6 +2862,13 @@ func (x *ChangeKeyRequest) GetAfter() *durationpb.Duration {
 		return x.After
 	}
 	return nil
+}
+
+func (x *ChangeKeyRequest) GetRefuseSignatures() bool {
+	if x != nil {
+		return x.RefuseSignatures
+	}
+	return false
 }
 
 type CheckKeyChangeReply struct {
@@ -3579,9 +3589,10 @@ type KeyVersion struct {
 	SuspendedFor          string                 `protobuf:"bytes,45,opt,name=suspended_for,json=suspendedFor,proto3" json:"suspended_for,omitempty"`        // reason for the suspension, also if the version is deactivated; empty: not suspended
 	SuspendedIndex        uint64                 `protobuf:"varint,46,opt,name=suspended_index,json=suspendedIndex,proto3" json:"suspended_index,omitempty"` // log index of the suspension; resuming lifts the latest suspension
 	// The device or module that generated the material; empty: generated elsewhere, or by a release that did not record it.
-	MadeBy        string `protobuf:"bytes,75,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MadeBy            string `protobuf:"bytes,75,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	SignaturesRefused bool   `protobuf:"varint,76,opt,name=signatures_refused,json=signaturesRefused,proto3" json:"signatures_refused,omitempty"` // see ChangeKeyRequest
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *KeyVersion) Reset() {
@@ -3794,6 +3805,13 @@ func (x *KeyVersion) GetMadeBy() string {
 		return x.MadeBy
 	}
 	return ""
+}
+
+func (x *KeyVersion) GetSignaturesRefused() bool {
+	if x != nil {
+		return x.SignaturesRefused
+	}
+	return false
 }
 
 // UseLimit limits the use of a key. Every use of the private or secret key counts; verification does not.
@@ -6403,13 +6421,16 @@ func (x *SignReply) GetIndex() uint64 {
 }
 
 type VerifyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	Prehashed     bool                   `protobuf:"varint,3,opt,name=prehashed,proto3" json:"prehashed,omitempty"`
-	Scheme        string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`
-	Signature     []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
-	Version       uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // 0: every version whose state allows it, newest first
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Data      []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Prehashed bool                   `protobuf:"varint,3,opt,name=prehashed,proto3" json:"prehashed,omitempty"`
+	Scheme    string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`
+	Signature []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	Version   uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // 0: every version whose state allows it, newest first
+	// Fails with KEY_STATE where the reply would be valid with a warning, for example because the version is suspended or compromised.
+	// Set it whenever a program acts on the answer. A node of release 0.3 or earlier ignores it over gRPC.
+	Strict        bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6484,6 +6505,13 @@ func (x *VerifyRequest) GetVersion() uint32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *VerifyRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
 }
 
 type VerifyReply struct {
@@ -6721,6 +6749,7 @@ type VerifyMacRequest struct {
 	Mac           []byte                 `protobuf:"bytes,3,opt,name=mac,proto3" json:"mac,omitempty"`
 	Version       uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // 0: every version whose state allows it, newest first
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`    // see DecryptRequest
+	Strict        bool                   `protobuf:"varint,6,opt,name=strict,proto3" json:"strict,omitempty"`   // see VerifyRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6788,6 +6817,13 @@ func (x *VerifyMacRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *VerifyMacRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
 }
 
 // Bare selects the raw AES-GCM format that other programs use: nonce (12 bytes), ciphertext, tag (16 bytes). This format identifies neither
@@ -26171,7 +26207,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"2\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"\x9b\x02\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xc8\x02\n" +
 	"\x10ChangeKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -26181,7 +26217,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12;\n" +
 	"\voccurred_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"occurredAt\x12/\n" +
-	"\x05after\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05after\"\xa2\x01\n" +
+	"\x05after\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05after\x12+\n" +
+	"\x11refuse_signatures\x18\b \x01(\bR\x10refuseSignatures\"\xa2\x01\n" +
 	"\x13CheckKeyChangeReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x121\n" +
 	"\x05needs\x18\x02 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12(\n" +
@@ -26258,7 +26295,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"noRotation\x12\x16\n" +
 	"\x06wallet\x18F \x01(\tR\x06wallet\x12#\n" +
 	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\x12\x12\n" +
-	"\x04kind\x18[ \x01(\tR\x04kind\"\xba\n" +
+	"\x04kind\x18[ \x01(\tR\x04kind\"\xe9\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
@@ -26297,7 +26334,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x18recipient_period_ends_at\x18, \x01(\v2\x1a.google.protobuf.TimestampR\x15recipientPeriodEndsAt\x12#\n" +
 	"\rsuspended_for\x18- \x01(\tR\fsuspendedFor\x12'\n" +
 	"\x0fsuspended_index\x18. \x01(\x04R\x0esuspendedIndex\x12\x17\n" +
-	"\amade_by\x18K \x01(\tR\x06madeBy\"\x83\x01\n" +
+	"\amade_by\x18K \x01(\tR\x06madeBy\x12-\n" +
+	"\x12signatures_refused\x18L \x01(\bR\x11signaturesRefused\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -26516,14 +26554,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06scheme\x18\x04 \x01(\tR\x06scheme\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\a \x01(\x04R\x05index\"\xa5\x01\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"\xbd\x01\n" +
 	"\rVerifyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x1c\n" +
 	"\tprehashed\x18\x03 \x01(\bR\tprehashed\x12\x16\n" +
 	"\x06scheme\x18\x04 \x01(\tR\x06scheme\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\rR\aversion\"\x93\x01\n" +
+	"\aversion\x18\x06 \x01(\rR\aversion\x12\x16\n" +
+	"\x06strict\x18\a \x01(\bR\x06strict\"\x93\x01\n" +
 	"\vVerifyReply\x12\x14\n" +
 	"\x05valid\x18\x01 \x01(\bR\x05valid\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
@@ -26543,13 +26582,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\talgorithm\x18\x03 \x01(\tR\talgorithm\x12\x10\n" +
 	"\x03mac\x18\x04 \x01(\fR\x03mac\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"~\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"\x96\x01\n" +
 	"\x10VerifyMacRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x10\n" +
 	"\x03mac\x18\x03 \x01(\fR\x03mac\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\rR\aversion\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"/\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06strict\x18\x06 \x01(\bR\x06strict\"/\n" +
 	"\x04Bare\x12'\n" +
 	"\x0fassociated_data\x18\x01 \x01(\fR\x0eassociatedData\"\xa2\x02\n" +
 	"\x0eEncryptRequest\x12\x12\n" +

@@ -113,6 +113,9 @@ func stateOf(o Object) any {
 			return Phrase{o.Get("state"), "except on", except}
 		}
 	}
+	if o.Get("signatures_refused") == true {
+		return TextOf(o.Get("state")) + ", signatures refused"
+	}
 	return o.Get("state")
 }
 

@@ -84,6 +84,7 @@ type response struct {
 	key      *vaultpb.Key
 	reason   string
 	occurred *timestamppb.Timestamp
+	refuse   bool // the signatures of the compromised versions
 	analyst  incident.Analyst
 	steps    []any
 	unknown  []string          // what could not be read, so the steps may be incomplete
@@ -93,10 +94,11 @@ type response struct {
 func incidentCommand(e *cli.Env) *cobra.Command {
 	var back impact.Trial
 	var reason, occurred string
+	var refuse bool
 	c := keyArg(e, "incident", "Respond to a key compromise: review uses, suspend, record, rotate, rewrap", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
-		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason}
+		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason, refuse: refuse}
 		if in.occurred, err = cli.ParseTime("occurred", occurred); err != nil {
 			return err
 		}
@@ -112,6 +114,7 @@ func incidentCommand(e *cli.Env) *cobra.Command {
 		"record that you can keep. Each step is also in the lifecycle log. See conclave help stolen-key."
 	c.Flags().StringVar(&reason, "reason", "", "perform the steps, and record this description of the incident in the log")
 	c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "estimated `time` of the compromise, in RFC 3339 (default: now)")
+	refuseSignaturesFlag(c, &refuse)
 	back.SinceFlag(c)
 	e.AsksFirst(c)
 	return c
@@ -134,7 +137,11 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	}
 	record := in.survey(ctx, back)
 	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
-	err = in.step(ctx, incident.Record(in.key), advice.Lasting(revoke), in.change(ctx, revoke))
+	revoke.RefuseSignatures = in.refuse
+	err = in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
+	if err == nil && in.reason != "" {
+		err = checkRefusal(revoke, in.key)
+	}
 	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
 		what := "A new version of " + name + " will become primary for everyone who can use the key: deny the attacker access first."
 		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -80,6 +82,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			}
 		}
 		reply, err := c.ChangeKey(cmd.Context(), req)
+		if err == nil {
+			err = checkRefusal(req, reply.GetKey())
+		}
 		if ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
 			e.Say("warning: this request was already applied, and the key has been resumed since; to suspend it again, leave --request-id out")
 		} else if err == nil && ch.restricts && !e.Structured() {
@@ -105,9 +110,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		c.Flags().Lookup("reason").Usage = "`CODE` or \"CODE: explanation\"; codes: " + strings.Join(fsm.RevocationCodes(), ", ")
 		cli.Complete(c, "reason", fsm.RevocationCodes()...)
 		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "for a compromise, its estimated `time` in RFC 3339 (default: now)")
+		refuseSignaturesFlag(c, &req.RefuseSignatures)
 	case vaultpb.KeyAction_KEY_ACTION_COMPROMISE:
 		c.Hidden = true // the former name
 		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "estimated `time` of the compromise, in RFC 3339 (default: now)")
+		refuseSignaturesFlag(c, &req.RefuseSignatures)
 	case vaultpb.KeyAction_KEY_ACTION_DESTROY:
 		c.SuggestFor = []string{"delete", "remove", "rm"}
 		c.Flags().Var(cli.Period{Into: &req.After}, "after", "waiting period before destruction, for example 7d (default: the class's minimum)")
@@ -124,4 +131,21 @@ func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {
 		e.Say("warning: version %d has the same material as a key that is recorded as compromised, so it no longer protects anything; "+
 			"report it too: conclave incident %s", v, reply.GetKey().GetName())
 	}
+}
+
+func refuseSignaturesFlag(c *cobra.Command, refuse *bool) {
+	c.Flags().BoolVar(refuse, "refuse-signatures", false,
+		"make every verification with the compromised versions fail permanently, also of genuine signatures and MACs")
+}
+
+// checkRefusal notices a node of release 0.3 or earlier, which ignores the request to refuse signatures.
+func checkRefusal(req *vaultpb.ChangeKeyRequest, after *vaultpb.Key) error {
+	refused := func(v *vaultpb.KeyVersion) bool {
+		return v.GetSignaturesRefused() || fsm.StateNamed(v.GetState()).Destroyed()
+	}
+	if !req.GetRefuseSignatures() || slices.ContainsFunc(after.GetVersions(), refused) {
+		return nil
+	}
+	return kind.New(kind.Unsupported, "the compromise is recorded, but its signatures still verify with a warning: "+
+		"refusing them needs release 0.4 on every node, and feature level 3", nil)
 }

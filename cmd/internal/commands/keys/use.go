@@ -167,6 +167,7 @@ func verifyCommand(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&file, "signature-file", "", "`file` with the signature, as sign --out writes it")
 	c.Flags().StringVar(&payloadOut, "payload-out", "", "read no input: verify the message inside the JWS, and write it to this `file`; - is stdout")
 	versionFlag(e, c, &what.key.Version, "key version; 0 accepts any version that verifies")
+	strictFlag(c, &what.key.Strict)
 	c.MarkFlagsOneRequired("signature", "signature-file")
 	c.MarkFlagsMutuallyExclusive("signature", "signature-file")
 	c.MarkFlagsMutuallyExclusive("in", "payload-out")
@@ -213,8 +214,14 @@ func verifyMacCommand(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&mac, "mac", "", "the MAC in `base64`, as printed by mac")
 	reasonFlag(c, &req.Reason)
 	versionFlag(e, c, &req.Version, "key version; 0 accepts any version that verifies")
+	strictFlag(c, &req.Strict)
 	cli.Required(c, "mac")
 	return c
+}
+
+func strictFlag(c *cobra.Command, strict *bool) {
+	c.Flags().BoolVar(strict, "strict", false,
+		"fail with exit code 8, instead of warning, if the version is suspended, compromised or otherwise in doubt; use it in scripts")
 }
 
 func contextFlag(c *cobra.Command, context *[]string) {
