@@ -366,7 +366,8 @@ func (f KeyFilter) matches(k fsm.Key) bool {
 	if k.Name.Own() && !strings.HasPrefix(f.Prefix, fsm.OwnKeys) { // those are shown to whoever asks for them
 		return false
 	}
-	return f.inState(k) && among(f.Classes, k.Class) && among(f.Algorithms, k.Algorithm) && (len(f.Kinds) == 0 || among(f.Kinds, k.KindName())) &&
+	return f.inState(k) && among(f.Classes, k.Class) && among(f.Algorithms, k.Algorithm) &&
+		(len(f.Kinds) == 0 || among(f.Kinds, k.KindName())) &&
 		!slices.ContainsFunc(f.Labels, func(want string) bool { return !labelled(k, want) })
 }
 

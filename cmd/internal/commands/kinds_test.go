@@ -72,7 +72,8 @@ func (w kindsCluster) createAll() {
 	}
 	public, err := x509.MarshalPKIXPublicKey(vaulttest.NewKey(w).Public())
 	w.check(err)
-	_, err = w.api.ImportKey(ctx, &vaultpb.ImportKeyRequest{PublicKey: public, Key: &vaultpb.CreateKeyRequest{Name: "k/public", Algorithm: p256}})
+	partner := &vaultpb.CreateKeyRequest{Name: "k/public", Algorithm: p256}
+	_, err = w.api.ImportKey(ctx, &vaultpb.ImportKeyRequest{PublicKey: public, Key: partner})
 	w.check(err)
 	_, err = w.api.CreateWallet(ctx, &vaultpb.CreateWalletRequest{Name: "k/wallet", Chain: "ethereum", Rules: &vaultpb.WalletRules{
 		Period: durationpb.New(time.Hour),
