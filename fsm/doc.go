@@ -39,7 +39,7 @@
 //	a command          a struct with its apply in the file of what it is about, and a row in actions.go: see Command. One about a key has key(), by which
 //	                   vault/policy knows whose it is, and opens a barrier (Key.openBarrier). Tests say what else it lacks
 //	a restriction      a command with the trait Restricts, and a replay method that says what a restore does with it: see again.go
-//	a key operation    a constant and a row in actions.go; vault/keyops lists the keys that support it
+//	a key operation    a constant and a row in actions.go; vault/keyinfo/keyops lists the keys that support it
 //	a field            a line in the struct, with the next free number: log, snapshot and digest follow. Older releases refuse it, so it
 //	                   has the tag level:"3", as a new row of actions.go has the trait Level3: see levelneeds.go
 //	a kind of object   a field of State and a row of kinds, both in state.go

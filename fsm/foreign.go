@@ -16,7 +16,7 @@ import (
 type ForeignAuthority struct {
 	Name         string        `cbor:"1,keyasint,omitempty"`
 	Certificates [][]byte      `cbor:"2,keyasint,omitempty"` // DER, of CAs
-	Match        string        `cbor:"3,keyasint,omitempty"` // the rule: vault/foreign has its form
+	Match        string        `cbor:"3,keyasint,omitempty"` // the rule: vault/identity/foreign has its form
 	Identity     string        `cbor:"4,keyasint,omitempty"`
 	Groups       []string      `cbor:"5,keyasint,omitempty"`
 	MaxLife      time.Duration `cbor:"6,keyasint,omitempty"` // of a client's certificate, from its first second to its last

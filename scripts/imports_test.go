@@ -57,7 +57,8 @@ var layers = map[string][]string{
 // leaves may be imported from any layer, and import only each other.
 var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
-	"fsm/release", "fsm/warrant", "vault/filelock", "vault/keydates", "vault/quote", "vault/textfile", "vault/wholefile",
+	"fsm/release", "fsm/warrant", "vault/files/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
+	"vault/files/wholefile",
 }
 
 // within reports whether pkg is one of the folders, or below one.
@@ -72,7 +73,9 @@ func isProtocol(pkg string) bool {
 }
 
 // formats are the packages of vault that a protocol may use, because it only parses, verifies and looks up tables with them.
-var formats = []string{"vault/ceremony", "vault/certname", "vault/keyops", "vault/oidc", "vault/pki", "vault/proof"}
+var formats = []string{
+	"vault/custody/ceremony", "vault/certs/certname", "vault/keyinfo/keyops", "vault/identity/oidc", "vault/identity/pki", "vault/audit/proof",
+}
 
 // brokenRule returns the rule that forbids pkg to import to; empty if none does.
 func brokenRule(pkg, to string) string {
@@ -113,7 +116,7 @@ func TestImportDirection(t *testing.T) {
 
 func TestEachImportRuleRefusesSomething(t *testing.T) {
 	for _, edge := range [][2]string{
-		{"vault/quote", "vault/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
+		{"vault/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
 		{"transport/pipeline", "transport/api"}, {"transport/pipeline", "transport/kmip"}, {"transport/kmip", "vault/guard"},
 		{"transport/client", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
 	} {

@@ -38,7 +38,7 @@ remove_rules() {
   edit vault/guard/release.go \
     's/^\t\tg\.leaves\(ctx, req, v\)$/if planted != "no-batch-check" || req.count == 0 { & }/' \
     's/^\tv, err := g\.checkAgain\(ctx, req, first\)$/if planted == "no-batch-check" \&\& req.count > 0 { return first, nil }; &/'
-  edit vault/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
+  edit vault/audit/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
   # A new leader waits only for the lease length of its own setting.
   edit cluster/lease/length.go 's/^\tt\.lengths = l$/&; if planted == "own-lease-length" \&\& l.Agreed == nil { return }/'
 }
@@ -52,7 +52,7 @@ allow_two_leaders() {
 
 break_promises() {
   edit fsm/certificates.go 's/" not_after="/" until="/'
-  edit vault/alert/rules.go 's/json:"since"/json:"from"/'
+  edit vault/health/alert/rules.go 's/json:"since"/json:"from"/'
   edit cmd/internal/commands/keys/key.go 's/"due-within"/"due-in"/'
   edit transport/vaultpb/vault.proto '/^message SignReply /,/^}/{ /uint64 index = 7;/d }'
   edit transport/kind/errors.go 's/= "retry_after"/= "retry_in"/'

@@ -19,8 +19,8 @@ type permits map[string]string
 
 // secrets are the types of a master key, a share, an identity, and the keys that open a backup or a stored master.
 var secrets = []symbol{
-	{"hsm", "Master"}, {"vault/ceremony", "Secret"}, {"vault/ceremony", "Share"}, {"vault/ceremony", "Identity"},
-	{"vault/ceremony", "Paper"}, {"vault/ceremony", "BackupIdentity"}, {"vault/ceremony", "RestartKey"},
+	{"hsm", "Master"}, {"vault/custody/ceremony", "Secret"}, {"vault/custody/ceremony", "Share"}, {"vault/custody/ceremony", "Identity"},
+	{"vault/custody/ceremony", "Paper"}, {"vault/custody/ceremony", "BackupIdentity"}, {"vault/custody/ceremony", "RestartKey"},
 }
 
 // harmlessMethods of an identity neither reveal nor use its private keys. Shares returns them encrypted.
@@ -33,11 +33,11 @@ var mayHoldSecrets = permits{
 	"hsm/fips/gate.go": "passes two masters on to the backend during a rotation",
 	"hsm/hsmtest":      "the conformance suite makes masters of its own; the program does not link it",
 
-	"vault/ceremony":  "defines shares and identities, and splits and combines the secret",
-	"vault/seal":      "deals shares, and combines them to unseal, rotate and restart",
-	"vault/epoch":     "encrypts a share for a recovery, and combines the answers",
-	"vault/backup":    "decrypts a backup with the key that is derived from the secret",
-	"vault/vaulttest": "plays the custodians of test clusters; the program does not link it",
+	"vault/custody/ceremony": "defines shares and identities, and splits and combines the secret",
+	"vault/custody/seal":     "deals shares, and combines them to unseal, rotate and restart",
+	"vault/custody/epoch":    "encrypts a share for a recovery, and combines the answers",
+	"vault/custody/backup":   "decrypts a backup with the key that is derived from the secret",
+	"vault/vaulttest":        "plays the custodians of test clusters; the program does not link it",
 
 	"cmd/internal/custodian":        "opens a custodian's identity file, signs with it and releases its share",
 	"cmd/internal/custody/paper.go": "shows a paper backup and reads it back",
@@ -98,7 +98,7 @@ var unguarded = map[symbol]exception{
 		"vault/guard/master.go":             "Rewrap proves that its result opens",
 	}},
 	{"vault/guard", "Rewrap"}: {"returns a key wrapped under the new master, whatever its state", permits{
-		"vault/seal/rotation.go": "a rotation rewraps every key",
+		"vault/custody/seal/rotation.go": "a rotation rewraps every key",
 	}},
 	{"vault/guard", "EncryptUnborn"}: {"encrypts with a key that is not in the catalog yet, and refuses any other", permits{
 		"vault/objects/objects.go": "one log entry carries a KMIP object and its key",

@@ -7,11 +7,11 @@
 // The parts, each with its state, its goroutines, its calls between nodes and its tests
 //
 //	Control   vault/control   gets commands into the log, and restrictions into force
-//	Seal      vault/seal      custodians, and whether this process may use the master
-//	Members   vault/members   nodes and clients: founding, admission, removal, certificates, status
-//	Record    vault/record    the lifecycle log
-//	Access    vault/access    grants, groups and requests for approval
-//	Logins    vault/oidc      sessions for people who log in at an OpenID Connect provider
+//	Seal      vault/custody/seal      custodians, and whether this process may use the master
+//	Members   vault/identity/members   nodes and clients: founding, admission, removal, certificates, status
+//	Record    vault/audit/record    the lifecycle log
+//	Access    vault/identity/access    grants, groups and requests for approval
+//	Logins    vault/identity/oidc      sessions for people who log in at an OpenID Connect provider
 //	Issuers   vault/issuer    certificates and tokens for others
 //	Factors   vault/identity/factors   TOTP devices and security keys
 //	AWS       vault/identity/awscreds  the secrets by which SigV4 signatures are checked
@@ -21,11 +21,11 @@
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets
 //	Classes   classes.go
 //	Uses      uses.go: what the usage logs of all nodes have; replay.go: what a change would have refused
-//	Backups   backup.go: the cluster in a file of vault/backup
+//	Backups   backup.go: the cluster in a file of vault/custody/backup
 //	          budget.go: the cluster's side of use budgets; schedule.go: what is due, and destruction
 //
 // Invariants: only the replicated state answers "allowed"; keys are used only through vault/guard, for the operations that
-// vault/keyops lists; a secret that passes through here is wiped by whoever made it.
+// vault/keyinfo/keyops lists; a secret that passes through here is wiped by whoever made it.
 //
 // Goroutines: New starts none; Run owns them all and returns when they have ended. react is called by one of them, with each new state, and never blocks.
 package vault

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
 // SaveBase is SaveOwn for a backup to which increments will be written.

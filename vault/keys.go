@@ -13,14 +13,14 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/access"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/foreign"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/keydates"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/access"
+	"github.com/conclave-vault/conclave/vault/identity/foreign"
+	"github.com/conclave-vault/conclave/vault/identity/members"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/seal"
 	"github.com/conclave-vault/conclave/vault/tang"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/minutes"
+	"github.com/conclave-vault/conclave/vault/custody/minutes"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 func TestHolesInUsageLogsAreKeptOverPages(t *testing.T) {

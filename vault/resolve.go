@@ -7,7 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/keyops"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // TestALogThatHasStoppedHidesNoOther: the uses of the others come, page by page, and each page says what is missing.

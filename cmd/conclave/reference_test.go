@@ -19,10 +19,10 @@ import (
 	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/alert"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/pki"
-	"github.com/conclave-vault/conclave/vault/tangkey"
+	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
+	"github.com/conclave-vault/conclave/vault/tang/tangkey"
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
-	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+	"github.com/conclave-vault/conclave/vault/identity/oidc/oidctest"
 )
 
 // troupe plays pages whose comments say who gives a command and how it ends: "# as lena: exit 4". Without them it is the administrator, and succeeds.

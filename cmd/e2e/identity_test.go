@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // usersSeeTheirKeys: a user gets what the label gives, and cannot tell the forbidden from the absent.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // signs counts the signatures that a receiver is sent. It does little, because it shares the client's process.

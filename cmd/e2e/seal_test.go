@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // TestSealedUntilCustodiansCome restarts a whole cluster: it comes back sealed, works as far as a sealed one does, refuses a wrong

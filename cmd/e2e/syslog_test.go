@@ -19,9 +19,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
-	feeds "github.com/conclave-vault/conclave/vault/feed"
-	"github.com/conclave-vault/conclave/vault/journal"
-	"github.com/conclave-vault/conclave/vault/usage"
+	feeds "github.com/conclave-vault/conclave/vault/audit/feed"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // rsyslog is a real receiver, set up as the manual says.

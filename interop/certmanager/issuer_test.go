@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conclave-vault/conclave/interop/rig"
-	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+	"github.com/conclave-vault/conclave/vault/identity/oidc/oidctest"
 )
 
 // must ends the test if a call has failed: must(call())(t).

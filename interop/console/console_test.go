@@ -17,7 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/interop/browser"
 	"github.com/conclave-vault/conclave/interop/rig"
-	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+	"github.com/conclave-vault/conclave/vault/identity/oidc/oidctest"
 )
 
 func address(n rig.Node) string {

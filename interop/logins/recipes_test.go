@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/interop/rig"
-	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+	"github.com/conclave-vault/conclave/vault/identity/oidc/oidctest"
 )
 
 // object is any JSON object.

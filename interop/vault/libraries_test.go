@@ -21,7 +21,7 @@ import (
 	gocloud "gocloud.dev/secrets/hashivault"
 
 	"github.com/conclave-vault/conclave/interop/rig"
-	"github.com/conclave-vault/conclave/vault/oidc/oidctest"
+	"github.com/conclave-vault/conclave/vault/identity/oidc/oidctest"
 )
 
 // example is the cluster's address in the manual.

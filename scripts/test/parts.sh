@@ -68,7 +68,7 @@ part upgrade "a cluster of the last release is upgraded node by node under load,
 part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
 part planted "the fault campaigns catch five programs that lack a rule" tier=changed slice=5 \
-  covers='vault/guard/ vault/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' \
+  covers='vault/guard/ vault/audit/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' \
   files='scripts/planted\.sh cmd/internal/node/(campaign|faults|terrain)_test\.go'
 part_planted() { ./scripts/planted.sh campaign; }
 
@@ -120,8 +120,8 @@ raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
 # peer's new address, and the same id with it.
 unraced=(TestSoak TestMovedNode TestDisksThatLie)
 
-concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/usage ./vault/journal"
-concurrent+=" ./vault/seal ./vault/members ./vault/feed ./vault/archive ./vault/control ./hsm/internal/drain"
+concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/audit/usage ./vault/audit/journal"
+concurrent+=" ./vault/custody/seal ./vault/identity/members ./vault/audit/feed ./vault/audit/archive ./vault/control ./hsm/internal/drain"
 part race "the short tests of the packages in which goroutines meet, with the race detector" tier=changed suites="$concurrent"
 part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
 ahead_race() { raced -exec true $concurrent; }
@@ -190,7 +190,7 @@ part_full() {
 part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
-  covers='cmd/internal/custodian/ cmd/internal/custody/ vault/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
+  covers='cmd/internal/custodian/ cmd/internal/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
   package=cmd/e2e covers='cmd/internal/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \

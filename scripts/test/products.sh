@@ -6,7 +6,7 @@
 # Products that compile the same dependencies share a slice. scripts/parts_test.go checks that each test in interop has one row.
 
 # What several rows share.
-issuer='vault/issuer/ vault/certname/ vault/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
+issuer='vault/issuer/ vault/certs/certname/ vault/certs/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
 transit='transport/transit/'
 kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/integrations/kmip'
 aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/identity/awscreds/ vault/ownsecrets cmd/internal/commands/credentials/aws'
@@ -34,25 +34,25 @@ part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rul
   covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
 part rsyslog "rsyslog receives every record, although it is killed" slice=18 \
   package=cmd/e2e tests="TestSyslog" pages="syslog" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
-  covers="vault/feed/ vault/usage/ cmd/internal/node/feeds"
+  covers="vault/audit/feed/ vault/audit/usage/ cmd/internal/node/feeds"
 part rclone "rclone keeps an archive of the logs" slice=18 \
   package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
-  covers="vault/archive/ vault/segment/ vault/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
+  covers="vault/audit/archive/ vault/audit/segment/ vault/audit/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" slice=18 \
   package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="sealed-keystore" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
   covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"
 part certbot "certbot gets certificates from conclave-acme" slice=19 \
   package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
 part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" slice=20 \
-  package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/oidc/"
+  package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/identity/oidc/"
 part browser "the driver of Chromium finds the faults that are planted in pages" slice=21 \
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" slice=21 \
   package=interop/console pages="console" install="$chromium jq" \
-  covers="transport/console/ vault/identity/factors/ vault/oidc/ cmd/internal/commands/ops/console interop/browser/"
+  covers="transport/console/ vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/ops/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
-  covers="vault/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
+  covers="vault/identity/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
 part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" slice=19 \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
   install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/credentials/renew"
@@ -87,7 +87,7 @@ part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's prot
   install="jq iproute2:ip awscli:/usr/bin/aws $boto3"
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" slice=12 \
   package=interop/balancer pages="load-balancer" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
-  covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/members/hosts"
+  covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/identity/members/hosts"
 part aws-sops "SOPS encrypts through the AWS KMS API" slice=26 \
   package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
 part aws-cosign "cosign signs through the AWS KMS API" slice=25 \
@@ -97,7 +97,7 @@ part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" slice
   covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/integrations/tang"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" slice=27 \
   package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
-  pages="vault-api move-from-vault" install="jq" covers="$transit vault/oidc/"
+  pages="vault-api move-from-vault" install="jq" covers="$transit vault/identity/oidc/"
 part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" slice=27 \
   package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens" covers="$transit vault/derived hsm/soft/derived"
 part hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit keys" slice=27 \

@@ -2,7 +2,7 @@ package advice
 
 import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keydates"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 )
 
 // KeyDates returns the coming dates of a key, the earliest first.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
 func holds(condition string, f alert.Facts) bool { return alert.Describe(condition, f) != "" }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 func viewsOf(s *vaultpb.StatusReply) (views []topology.View) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyops"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 )
 
 // KindOf returns a key's kind. Nodes of release 0.3 and earlier name none, so it then follows from the fields that they send.

@@ -6,8 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/seal"
 )
 
 func ceremonyReply(c fsm.Ceremony, index uint64, err error) (*vaultpb.CeremonyReply, error) {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/alert"
-	"github.com/conclave-vault/conclave/vault/members"
-	"github.com/conclave-vault/conclave/vault/record"
-	"github.com/conclave-vault/conclave/vault/topology"
+	"github.com/conclave-vault/conclave/vault/audit/record"
+	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/topology"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // each converts a list; nil stays nil.

@@ -20,12 +20,12 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/members"
-	"github.com/conclave-vault/conclave/vault/record"
-	"github.com/conclave-vault/conclave/vault/seal"
-	"github.com/conclave-vault/conclave/vault/topology"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
+	"github.com/conclave-vault/conclave/vault/health/topology"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // conversion is one converter to protobuf, seen from outside: which field of the message tells which field of the domain.

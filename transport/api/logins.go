@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/oidc"
+	"github.com/conclave-vault/conclave/vault/identity/oidc"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 

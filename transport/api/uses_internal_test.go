@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // TestWhatIsNotRecordedIsSaid, with the number if there is one.

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // Defaults and limits of Config.

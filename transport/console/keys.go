@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keydates"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/pki"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // Local is the console on a person's own machine. Its pages come from his own program, so no node can change them.

@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/oidc"
+	"github.com/conclave-vault/conclave/vault/identity/oidc"
 )
 
 // flow is a login at a provider that is under way: the authorization code flow, with PKCE (RFC 7636). The browser keeps it, sealed.

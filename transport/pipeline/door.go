@@ -16,10 +16,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/usage"
 )
 
 // door is what all calls have in common, whichever protocol they come by: who calls, the log index that is demanded, a panic that ends one call and not

@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -291,7 +291,7 @@ func TestTheMoreSpecificErrorWins(t *testing.T) {
 // TestEveryExportedErrorHasARow reads the packages whose errors come through a call. A new sentinel fails here until somebody
 // decides what it looks like outside.
 func TestEveryExportedErrorHasARow(t *testing.T) {
-	for _, dir := range []string{"vault/control", "vault/guard", "vault/policy", "vault/ceremony", "hsm"} {
+	for _, dir := range []string{"vault/control", "vault/guard", "vault/policy", "vault/custody/ceremony", "hsm"} {
 		for _, name := range exportedErrors(t, "../../"+dir) {
 			if _, ok := outcomes[filepath.Base(dir)+"."+name]; !ok {
 				t.Errorf("%s.%s has no row in the table of this test", filepath.Base(dir), name)

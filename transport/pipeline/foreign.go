@@ -4,7 +4,7 @@ import (
 	"crypto/x509"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/foreign"
+	"github.com/conclave-vault/conclave/vault/identity/foreign"
 )
 
 // vouched asks the foreign authorities for whoever names himself in no way that is the cluster's. Without such authorities the certificate is an unknown one as any other.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It follows its two files.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // recordRefusal puts a refused request into the usage log, unless the guard has done so. A call that did not come as far as its action, and is no use of a key,

@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/usage"
 )
 
 // TestOnlyKnownCallersAskForAnAnchor, whatever the kind of the refusal.

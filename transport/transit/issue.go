@@ -21,8 +21,8 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/certname"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // order is what issue and sign have in common.

@@ -17,9 +17,9 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/replica"
-	"github.com/conclave-vault/conclave/vault/topology"
 )
 
 // Config is what a node is wired with: it is the Plane's, and the parts that stand on it read it there. Every field but Disk is needed.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/topology"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/vault/journal"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/replica"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/usage"
 )
 
 // Batch lets the uses of one request share their records and their deciding checks. Each use is still authorised and charged before the

@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
-	"github.com/conclave-vault/conclave/vault/keyops"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/usage"
 )
 
 // KeyUse is the key-use port of a token, on its way to a Guard. Whoever passes it on can use no key with it.

@@ -1,7 +1,7 @@
 // Package issuer is where keys sign for others: X.509 and SSH certificates and tokens by templates, with their revocations and what verifiers fetch.
 //
-// It is not vault/pki, by which the cluster knows its own nodes and clients. What is issued here lets nobody into the cluster, unless an administrator
-// trusts the authority as a foreign one.
+// It is not vault/identity/pki, by which the cluster knows its own nodes and clients. What is issued here lets nobody into the cluster,
+// unless an administrator trusts the authority as a foreign one.
 //
 //	issuer.go     issuers and templates; the steps that every kind of certificate takes
 //	names.go      the patterns of templates

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/certname"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )

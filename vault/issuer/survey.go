@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // survey is who has certified whom, by the certificates that one state has signed or installed. Revoked ones count, because nodes read no revocations.

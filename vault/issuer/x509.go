@@ -19,11 +19,11 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/certname"
-	"github.com/conclave-vault/conclave/vault/certpath"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
+	"github.com/conclave-vault/conclave/vault/certs/certpath"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 const (

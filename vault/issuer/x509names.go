@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/certname"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
 )
 
 // subjectOf reads the attributes of a distinguished name, and puts them into the usual order.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/certname"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
 )
 
 func TestAPatternKeepsToItsPart(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/journal"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
 )
 
 // Config of a Replica; every field is needed.

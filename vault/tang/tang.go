@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/tangkey"
+	"github.com/conclave-vault/conclave/vault/tang/tangkey"
 )
 
 // Keys uses the Tang keys of a cluster.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/ceremony"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // Threshold is how many of a cluster's three custodians unseal it.

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
 // longLimit bounds the steps that take minutes on a busy machine: filling a cluster, and compiling and running the old tests.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/tangkey"
+	"github.com/conclave-vault/conclave/vault/tang/tangkey"
 )
 
 // fillLevel2 stores what needs feature level 2: a wallet with a spend, a KMIP object, a machine's Tang keys and an AWS credential.

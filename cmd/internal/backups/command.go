@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/backup"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Command is `conclave backup`.

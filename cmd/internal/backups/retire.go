@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
 // RetireCommand is `conclave ceremony retire-master`, the end of a rotation. It stands here because its work is the backup.

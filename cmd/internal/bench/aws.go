@@ -10,7 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // xksMetadata is as long as what Amazon sends with each request.

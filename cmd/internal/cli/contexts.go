@@ -15,8 +15,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // maxContextsBytes is enough for thousands of contexts.

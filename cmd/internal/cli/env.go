@@ -26,9 +26,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages

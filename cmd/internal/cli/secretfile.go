@@ -9,7 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm/softfile"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // privatePEM finds a key anywhere in a file: tools write parameters, attributes or a chain before it.

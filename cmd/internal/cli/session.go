@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // SessionFile is where login keeps the session with the cluster of a CA certificate; empty if there is no home.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // TestUsageVerify: a whole log, what was moved away, a cut end, and the record that was changed.

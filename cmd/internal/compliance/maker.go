@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // Maker is who signed. No CA signs a client's certificate: the lifecycle log records its key. So the proof of a name is that event, with its path to the checkpoint.

@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // API is the Endpoint for clients, with the further names that they call it by.

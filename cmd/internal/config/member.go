@@ -6,7 +6,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // Member describes the node as it introduces itself to a cluster.

@@ -11,7 +11,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // Problems loads a file like Load and lists every complaint by itself, with its line where the file has one for it. Without

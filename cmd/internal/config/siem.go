@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/conclave-vault/conclave/vault/feed/webhook"
+	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
 // Formats of receivers.

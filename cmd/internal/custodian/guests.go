@@ -14,8 +14,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/ceremony"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // guest is a person invited to a hosted ceremony. Their invitation and their card are files, from which the host resumes.

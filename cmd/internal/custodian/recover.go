@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
 // Recovery is a custodian's part after an epoch has begun. It runs Unseal, Appoint and Roster when each is due, with all their checks

@@ -16,9 +16,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // CustodianCommand is "conclave custodian": a custodian's own identity. It needs no cluster.

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 func paperCommand(env Env) *cobra.Command {

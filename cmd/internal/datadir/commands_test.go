@@ -24,7 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/segment"
+	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 
 // TestMain keeps a conclave dev that starts by mistake from running these tests again as its nodes.

@@ -26,7 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/console"
-	"github.com/conclave-vault/conclave/vault/filelock"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
 )
 
 // Command is `conclave dev`.

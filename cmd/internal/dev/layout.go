@@ -21,8 +21,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
-	"github.com/conclave-vault/conclave/vault/filelock"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // layout is where everything of a dev cluster lies.

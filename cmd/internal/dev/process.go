@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 const (

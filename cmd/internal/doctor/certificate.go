@@ -14,9 +14,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/vault/pki"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // A certificate warns when less than a third of its life is left, and not before its last thirty days: a third of a node's five

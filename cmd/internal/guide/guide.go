@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/epoch"
-	"github.com/conclave-vault/conclave/vault/filelock"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // The names in the guide's directory.

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // A join token lasts long enough to install a machine. Its file is replaced early, so that a copy is good for the usual 15 minutes.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/proof"
-	"github.com/conclave-vault/conclave/vault/segment"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 
 const (

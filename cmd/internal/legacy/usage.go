@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/crypto/cryptobyte"
 
-	"github.com/conclave-vault/conclave/vault/segment"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 const (

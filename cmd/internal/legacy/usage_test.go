@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
-	"github.com/conclave-vault/conclave/vault/segment"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // A link to itself stands for a disk that fails: root cannot read it either.

@@ -26,9 +26,9 @@ import (
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/ceremony"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Secret is a node's log key.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 func must(t testing.TB, err error) {

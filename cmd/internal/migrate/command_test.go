@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
 	"github.com/conclave-vault/conclave/cmd/internal/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
 func must(t *testing.T, err error) {

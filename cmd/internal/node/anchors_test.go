@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/record"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/record"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 func (w *world) anchorOf(id fsm.NodeID) fsm.Anchor {

@@ -16,8 +16,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/metrics"
-	"github.com/conclave-vault/conclave/vault/archive"
-	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/audit/archive"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
 )
 
 const (

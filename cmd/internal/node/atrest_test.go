@@ -24,7 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // TestAStolenDiskShowsNoNames, no states, and no hash by which a guess could be confirmed. Whoever has the token and its PIN too finds each name.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/journal"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // audit ends every test: all live nodes reach one index with equal digests and nothing pending, and after they have ended the

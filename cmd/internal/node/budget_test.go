@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 func (w *world) budget(p *process, name fsm.KeyName, l fsm.UseLimit) {

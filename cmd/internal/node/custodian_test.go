@@ -8,8 +8,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/ceremony"
-	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 )
 
 const threshold = 2

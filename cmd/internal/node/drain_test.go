@@ -17,10 +17,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/members"
-	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 func (w *world) reorder(ctx context.Context, p *process, node fsm.NodeID, a members.NodeAction) error {

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 )
 
 // events reads the lifecycle log as a node's own disk has it.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/vault/feed"
-	"github.com/conclave-vault/conclave/vault/feed/files"
-	"github.com/conclave-vault/conclave/vault/feed/ocsf"
-	"github.com/conclave-vault/conclave/vault/feed/syslog"
-	"github.com/conclave-vault/conclave/vault/feed/webhook"
+	"github.com/conclave-vault/conclave/vault/audit/feed"
+	"github.com/conclave-vault/conclave/vault/audit/feed/files"
+	"github.com/conclave-vault/conclave/vault/audit/feed/ocsf"
+	"github.com/conclave-vault/conclave/vault/audit/feed/syslog"
+	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
 // warnBehind is how long a receiver that works may lag before status says so.

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 )
 
 // shortening says which events may leave this node.

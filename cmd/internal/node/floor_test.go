@@ -19,9 +19,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/archive"
-	"github.com/conclave-vault/conclave/vault/proof"
-	"github.com/conclave-vault/conclave/vault/record"
+	"github.com/conclave-vault/conclave/vault/audit/archive"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 )
 
 const keepEvents = 30 * time.Second

@@ -17,10 +17,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // MayFound says why this node is not to found a cluster; nil if it is.

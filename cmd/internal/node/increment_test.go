@@ -12,9 +12,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/objects"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // TestARestoreIncludesTheIncrement, and the restrictions from before and after it.

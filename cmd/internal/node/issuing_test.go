@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/issuer"
-	"github.com/conclave-vault/conclave/vault/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 

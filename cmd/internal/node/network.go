@@ -4,7 +4,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/topology"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 )
 
 // network is vault.Config.Network.

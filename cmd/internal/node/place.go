@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/vault/filelock"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
 )
 
 // lockPlace locks the directory of the lifecycle log until the process ends, and names that lock. So a later process with the same name knows that this one has ended.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 )
 
 // TestANodeSwitchedToPersistentNeedsCustodians: its peers would unseal it with seal: peers, and nobody would see the change.

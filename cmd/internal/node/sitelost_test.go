@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/alert"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
 var farthest = clustertest.RoundTrips{{0, 400, 400}, {400, 0, 400}, {400, 400, 0}}

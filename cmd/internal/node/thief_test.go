@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keywrap"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // thief has all shares, and every token with its PIN. He knows all formats, and uses none of the code that reads them: he goes through the raw bytes of each file, so

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // twin starts a second process of a node, on an image of all that the first one has on its disks, as when a virtual machine is cloned while

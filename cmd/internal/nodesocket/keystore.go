@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/members"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // The running node seals its own keystore, to the device in the configuration with which it started. That configuration has therefore

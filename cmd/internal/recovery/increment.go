@@ -7,8 +7,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/backup"
-	"github.com/conclave-vault/conclave/vault/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // WithIncrement adds the file with the keys that were made after a backup, if a node has saved one beside it.

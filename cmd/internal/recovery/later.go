@@ -15,11 +15,11 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/archive"
-	"github.com/conclave-vault/conclave/vault/backup"
-	"github.com/conclave-vault/conclave/vault/ceremony"
-	"github.com/conclave-vault/conclave/vault/journal"
-	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/audit/archive"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // later is a file that knows what was revoked after a backup.

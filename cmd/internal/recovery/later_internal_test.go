@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
-	"github.com/conclave-vault/conclave/vault/backup"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
 func TestARestoreIdentifiesALogOfF15aee9(t *testing.T) {

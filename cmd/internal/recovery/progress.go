@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
 // Begun is the result of a recovery: the state with which the new epoch has begun, and the request that the custodians signed.

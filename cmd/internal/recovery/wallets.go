@@ -11,12 +11,12 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/ceremony"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/wallet"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
-	"github.com/conclave-vault/conclave/vault/wholefile"
 )
 
 // RecoveredWallet identifies a wallet whose private key was written.

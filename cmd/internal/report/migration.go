@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyops"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 

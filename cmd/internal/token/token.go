@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/hsm/soft"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // SoftFile is the embedded token's file in a node's data folder.

@@ -14,7 +14,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // maxValues bounds memory: each name and value takes about 200 bytes, however short it is. DecodeList reads longer lists in parts.

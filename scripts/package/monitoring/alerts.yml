@@ -1,4 +1,4 @@
-# Generated from vault/alert by "make generate".
+# Generated from vault/health/alert by "make generate".
 # Alert rules for Prometheus; see "conclave help monitoring". Each cluster is one job, whose name begins with "conclave".
 groups:
   - name: conclave

@@ -9,7 +9,7 @@ import (
 
 	"github.com/btcsuite/btcd/wire"
 
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 const (

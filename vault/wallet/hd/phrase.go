@@ -14,7 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-vault/conclave/hsm/k256"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // MaxPhrase bounds a phrase and a passphrase, in bytes. The 24 longest words need 215.

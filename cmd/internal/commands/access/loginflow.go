@@ -16,7 +16,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
-	vaultoidc "github.com/conclave-vault/conclave/vault/oidc"
+	vaultoidc "github.com/conclave-vault/conclave/vault/identity/oidc"
 )
 
 // patience is how long a person has to log in.

@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/archive"
-	"github.com/conclave-vault/conclave/vault/proof"
+	"github.com/conclave-vault/conclave/vault/audit/archive"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
 )
 
 type eventLister = func(context.Context, *vaultpb.ListEventsRequest, ...grpc.CallOption) (*vaultpb.EventList, error)

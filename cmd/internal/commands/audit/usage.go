@@ -24,10 +24,10 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
-	"github.com/conclave-vault/conclave/vault/archive"
-	"github.com/conclave-vault/conclave/vault/proof"
-	"github.com/conclave-vault/conclave/vault/segment"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/archive"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 func usageCommand(e *cli.Env) *cobra.Command {

@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/proof"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // anchorCheck compares files of a usage log with a node's anchors in the lifecycle log.

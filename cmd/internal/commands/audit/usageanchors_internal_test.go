@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // TestALogThatBeginsAfterAnAnchorIsNotWhole: a forger removes all files, and writes another history on from the last anchor. The node anchors that, too.

@@ -7,8 +7,8 @@ import (
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/proof"
-	"github.com/conclave-vault/conclave/vault/usage"
+	"github.com/conclave-vault/conclave/vault/audit/proof"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // usageFiles is a usage log in files, of this release or of f15aee9.

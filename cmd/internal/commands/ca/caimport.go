@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/certpath"
-	"github.com/conclave-vault/conclave/vault/textfile"
+	"github.com/conclave-vault/conclave/vault/certs/certpath"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // maxCRL leaves room for fsm.MaxIssuedToOne entries in PEM.

@@ -17,10 +17,10 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/filelock"
-	"github.com/conclave-vault/conclave/vault/pki"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 type renewal struct {

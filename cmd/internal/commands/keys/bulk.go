@@ -21,8 +21,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/filelock"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // job is one change to many keys, and the first line of its results file. The keys are chosen once, when it begins.

@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/console"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/pki"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 func consoleCommand(e *cli.Env) *cobra.Command {

@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/softfile"
-	"github.com/conclave-vault/conclave/vault/textfile"
-	"github.com/conclave-vault/conclave/vault/wholefile"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // maxSOPIN bounds the security officer's PIN, in bytes; devices have limits of their own.

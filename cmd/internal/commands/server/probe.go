@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/version"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
-	"github.com/conclave-vault/conclave/vault/seal"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 )
 
 // runProbe tests the configured token. With an error, it returns what was found until then.

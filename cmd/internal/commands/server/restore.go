@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/backup"
-	"github.com/conclave-vault/conclave/vault/epoch"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
 // RestoreCommand is `conclave restore`.

@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/textfile"
 )
 
 // maxSignature bounds the file with a confirmation's signature, also in hex and UTF-16.

@@ -1,0 +1,73 @@
+package epoch
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+)
+
+// ErrPlan means that a file is not a valid plan.
+var ErrPlan = errors.New("not the plan of a recovery")
+
+const planType = "CONCLAVE RECOVERY PLAN"
+
+// Plan tells custodians what remains to be done after an epoch has begun. It is not signed and grants nothing: it stands for the
+// arguments of their commands, and they still compare every key that they sign for.
+type Plan struct {
+	// Contact says where the epoch's first node is.
+	Contact ceremony.Contact `cbor:"1,keyasint"`
+	// Roster is the hash of the roster with which the epoch began.
+	Roster [32]byte `cbor:"2,keyasint"`
+	// Administrator is the certificate request (DER) of the person to appoint; empty if there is none.
+	Administrator []byte `cbor:"3,keyasint,omitempty"`
+	// Nodes are to be admitted to the roster once they have joined.
+	Nodes []fsm.NodeID `cbor:"4,keyasint,omitempty"`
+}
+
+// Encode returns the file. It fails with ErrPlan.
+func (p Plan) Encode() ([]byte, error) {
+	if err := p.check(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrPlan, err)
+	}
+	return armored(planType, "Custodians complete the recovery with:\n  conclave ceremony recover FILE --identity alice.identity\n", p)
+}
+
+// ParsePlan reads a file. It fails with ErrPlan.
+func ParsePlan(text []byte) (Plan, error) {
+	var p Plan
+	err := read(planType, text, &p)
+	if err == nil {
+		err = p.check()
+	}
+	if err != nil {
+		return Plan{}, release.Wrap(ErrPlan, err)
+	}
+	return p, nil
+}
+
+func (p Plan) check() error {
+	if !p.Contact.Valid() {
+		return errors.New("it does not say where the cluster is")
+	}
+	return ValidNewNodes(p.Nodes)
+}
+
+// ValidNewNodes checks the names of the nodes that are to join an epoch's first node.
+func ValidNewNodes(nodes []fsm.NodeID) error {
+	if len(nodes) >= fsm.MaxNodes {
+		return fmt.Errorf("a cluster has at most %d nodes", fsm.MaxNodes)
+	}
+	for i, id := range nodes {
+		if err := fsm.ValidNodeID(string(id)); err != nil {
+			return err
+		}
+		if slices.Contains(nodes[:i], id) {
+			return fmt.Errorf("node %s is named twice", id)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,384 @@
+// Package wholefile writes small files that are there as a whole or not at all, durably: identities, private keys, certificates, memberships.
+//
+// The content is written to a draft beside the file, made durable, and moved to its place. A draft has one name per file, so that
+// what a crash leaves behind, which may be a secret in clear, is found again and removed; a lock on it keeps two writers apart. It
+// is not for logs (vault/audit/segment).
+//
+// Only a regular file, or nothing, is ever replaced. Links are followed, and stay; devices and pipes are written to, and stay too.
+package wholefile
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/vault/files/filelock"
+)
+
+// privateMode is what a draft has while it is written, and a replaced file.
+const privateMode = 0o600
+
+// draftOf is the name under which a file's next content is written before it takes the file's place. It is always the same, so that
+// what a crash leaves behind, which may be a secret in clear, is found again.
+func draftOf(path string) string {
+	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
+}
+
+// ErrBusy: another process is writing the file.
+var ErrBusy = errors.New("another process is writing it; try again")
+
+// openDraft makes path's draft for this process alone: whoever holds its lock is writing. One that is there is never written to, because somebody else may have made it, and read it.
+func openDraft(path string) (*os.File, error) {
+	if err := dropDraft(path); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(draftOf(path), os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, ErrBusy
+	} else if err != nil {
+		return nil, err
+	}
+	if err := claimDraft(f); err != nil {
+		return nil, errors.Join(err, filelock.Close(f))
+	}
+	return f, nil
+}
+
+// dropDraft removes path's draft, unless somebody is writing it.
+func dropDraft(path string) error {
+	f, err := os.OpenFile(draftOf(path), os.O_RDWR|unix.O_NOFOLLOW, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = filelock.Close(f) }()
+	if err := claimDraft(f); err != nil {
+		return err
+	}
+	return os.Remove(f.Name())
+}
+
+func claimDraft(f *os.File) error {
+	if err := filelock.Try(f); err != nil {
+		return fmt.Errorf("%w (%w)", ErrBusy, err)
+	}
+	// Between opening and locking another process may have moved it to its place: then it is not the draft any more.
+	mine, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if named, err := os.Stat(f.Name()); err != nil || !os.SameFile(mine, named) {
+		return ErrBusy
+	}
+	return nil
+}
+
+// Create writes a file that did not exist. The error matches fs.ErrExist when there was one, which is left as it was.
+func Create(path string, content []byte, mode os.FileMode) error {
+	if err := put(path, mode, renameNew, whole(content)); err != nil {
+		return fmt.Errorf("creating %s: %w", path, err)
+	}
+	return nil
+}
+
+// CreateBy is Create for content that is not held in memory. Only its owner may read the file.
+func CreateBy(path string, write func(io.Writer) error) error {
+	if err := put(path, privateMode, renameNew, write); err != nil {
+		return fmt.Errorf("creating %s: %w", path, err)
+	}
+	return nil
+}
+
+// Replace writes a file that only its owner may read, in the place of one that may have been there, or leaves what was there.
+func Replace(path string, content []byte) error { return Write(path, whole(content)) }
+
+// Publish is Replace for a file that everybody may read.
+func Publish(path string, content []byte) error {
+	if err := put(path, 0o644, os.Rename, whole(content)); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}
+
+// Write is Replace for content that is not held in memory. While write runs nobody else changes the file, so it may read what is there and write that anew.
+func Write(path string, write func(io.Writer) error) error {
+	if err := put(path, privateMode, os.Rename, write); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}
+
+// Place is Write for a folder into which others write, too. It goes nowhere else: a link, device or pipe that has the name gives way to the file.
+func Place(path string, write func(io.Writer) error) error {
+	if err := place(path, privateMode, os.Rename, write); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}
+
+func whole(content []byte) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	}
+}
+
+// renameNew is os.Rename that takes nobody's place. Where the file system cannot be told so (NFS), a link does it.
+func renameNew(from, to string) error {
+	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
+		if err = os.Link(from, to); err == nil {
+			err = os.Remove(from)
+		}
+	}
+	return err
+}
+
+// put writes to what path means: to a device or a pipe as it is, else to a file that appears whole.
+func put(path string, mode os.FileMode, move func(from, to string) error, write func(io.Writer) error) error {
+	t, err := find(path)
+	if err != nil {
+		return err
+	}
+	if t.file != "" {
+		return place(t.file, mode, move, write)
+	}
+	f, err := t.open()
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Close())
+}
+
+// place writes the content beside path, makes it durable, and moves it to its place.
+func place(path string, mode os.FileMode, move func(from, to string) error, write func(io.Writer) error) error {
+	f, err := openDraft(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = filelock.Close(f) }() // last: the lock keeps others from removing the draft before it is in its place
+	err = write(f)
+	if err == nil {
+		err = errors.Join(f.Chmod(mode), f.Sync())
+	}
+	if err == nil {
+		err = move(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return syncDir(filepath.Dir(path)) // the rename is durable only with its directory
+}
+
+// DropDraft removes what a crash left behind beside path. What it cannot remove is left: it is looked at again each time.
+func DropDraft(path string) {
+	if t, err := find(path); err == nil && t.file != "" {
+		_ = dropDraft(t.file)
+	}
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// ErrDirectory: a directory was named where a file is to be written.
+var ErrDirectory = errors.New("it is a directory; name a file in it")
+
+// maxLinks is how many links a name may lead through: Linux's own limit.
+const maxLinks = 40
+
+// target is what a name means to whoever writes there.
+type target struct {
+	file    string // where the file is or will be, links followed; empty: what is there is written to as it is
+	there   bool   // whether there is a file
+	special string // a device or pipe
+	fd      int    // or, without any of these, a descriptor of this process
+}
+
+// Vacant says whether Create would write there: the error matches fs.ErrExist if there is a file, ErrDirectory if a directory.
+func Vacant(path string) error {
+	t, err := find(path)
+	if err == nil && t.there {
+		err = fs.ErrExist
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// Writable says whether Write can be done there: no read-only file system, no folder in which the caller may change nothing, and no file that is mounted by itself. It leaves what is there.
+func Writable(path string) error {
+	t, err := find(path)
+	if err != nil || t.file == "" {
+		return err
+	}
+	if mounted(t.file) {
+		return fmt.Errorf("%s is mounted by itself, so it cannot be replaced: mount the folder that it is in", path)
+	}
+	f, err := openDraft(t.file)
+	if errors.Is(err, ErrBusy) {
+		return nil // another process can
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.Remove(f.Name()), filelock.Close(f))
+}
+
+// mounted reports whether a file is a mount point, as container engines make one of a single file. Where the kernel does not say, it is none.
+func mounted(file string) bool {
+	whole, err := filepath.Abs(file)
+	if err != nil {
+		return false
+	}
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return false
+	}
+	as := strings.NewReplacer(`\`, `\134`, " ", `\040`, "\t", `\011`, "\n", `\012`).Replace(whole)
+	for line := range strings.Lines(string(mounts)) {
+		if fields := strings.Fields(line); len(fields) > 4 && fields[4] == as { // id, parent, device, root, mount point
+			return true
+		}
+	}
+	return false
+}
+
+// Remove takes back what Create wrote. Links, devices and pipes stay; where no file is, nothing is done.
+func Remove(path string) error {
+	t, err := find(path)
+	if err != nil || !t.there {
+		return err
+	}
+	return os.Remove(t.file)
+}
+
+func find(path string) (target, error) {
+	// The kernel looks first: it refuses links that somebody else planted in a directory for all (fs.protected_symlinks).
+	info, err := os.Stat(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return target{}, err
+	}
+	there := err == nil
+	if there && info.IsDir() {
+		return target{}, ErrDirectory
+	}
+	file, fd, err := follow(path)
+	switch {
+	case err != nil:
+		return target{}, err
+	case file == "":
+		return target{fd: fd}, nil
+	case there && !info.Mode().IsRegular():
+		return target{special: path}, nil
+	}
+	return target{file: file, there: there}, nil
+}
+
+// follow goes from link to link until there is none, also where the last one leads to nothing yet. It ends before a descriptor of this
+// process (/dev/stdout leads to one): what is open there may be a file to which others write as well, and is not to be replaced.
+func follow(path string) (file string, fd int, err error) {
+	for range maxLinks {
+		dir, name := filepath.Split(path)
+		if dir == "" {
+			dir = "."
+		}
+		if dir, err = filepath.EvalSymlinks(dir); err != nil {
+			return "", 0, err
+		}
+		if fd, err := strconv.Atoi(name); err == nil && dir == fmt.Sprintf("/proc/%d/fd", os.Getpid()) {
+			return "", fd, nil
+		}
+		path = filepath.Join(dir, name)
+		to, err := os.Readlink(path)
+		switch {
+		case errors.Is(err, unix.EINVAL) || errors.Is(err, fs.ErrNotExist): // no link, or nothing
+			return path, 0, nil
+		case err != nil:
+			return "", 0, err
+		case !filepath.IsAbs(to):
+			to = dir + "/" + to // not Join: it would take link/.. for nothing
+		}
+		path = to
+	}
+	return "", 0, unix.ELOOP
+}
+
+// open opens what is not replaced. A descriptor is copied and not opened anew, because that would begin at the start of its file, and
+// cannot be done with a socket.
+func (t target) open() (*os.File, error) {
+	if t.special != "" {
+		return os.OpenFile(t.special, os.O_WRONLY|unix.O_NOCTTY, 0)
+	}
+	fd, err := unix.FcntlInt(uintptr(t.fd), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), fmt.Sprintf("descriptor %d", t.fd)), nil
+}
+
+// CheckPrivate refuses the file of a secret that others can read or write. The group may read what root owns: only root can have chosen
+// that group. So Kubernetes mounts secrets for a program that is not root (0440 or 0640), and PostgreSQL has the same rule.
+func CheckPrivate(path string, info fs.FileInfo) error {
+	mode, open := info.Mode().Perm(), fs.FileMode(0o077)
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 {
+		open = 0o037
+	}
+	if mode&open != 0 {
+		return fmt.Errorf("%s has mode %04o and others can read it; run: chmod 600 %s (a stick with FAT keeps no modes: copy the file to a disk first, with install -m 600)", path, mode, path)
+	}
+	return nil
+}
+
+// ReadPrivate reads a small secret from a file that others may not read (CheckPrivate): at most limit bytes and a line's end.
+func ReadPrivate(path string, limit int64) ([]byte, error) {
+	// Without O_NONBLOCK opening a FIFO would wait for a writer, before anything could say that it is none of ours.
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is no regular file", path)
+	}
+	if err := CheckPrivate(path, info); err != nil {
+		return nil, err
+	}
+	b, err := ReadLimited(f, limit)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return b, nil
+}
+
+// ReadLimited reads a secret, and refuses what is longer than limit and a line's end, because a secret that is cut off is another secret.
+func ReadLimited(r io.Reader, limit int64) ([]byte, error) {
+	most := limit + int64(len("\r\n"))
+	b, err := io.ReadAll(io.LimitReader(r, most+1))
+	if err == nil && int64(len(b)) > most {
+		err = fmt.Errorf("more than %d bytes", limit)
+	}
+	if err != nil {
+		clear(b)
+		return nil, err
+	}
+	return b, nil
+}

@@ -1,0 +1,59 @@
+package alert
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/vault/health/topology"
+)
+
+// A condition of the network must last for networkHold, and be gone for networkCalm, so that a round trip near a limit does not
+// make an alert flap. networkCalm also covers the time in which a restarted node measures again.
+const networkHold, networkCalm = 2 * time.Minute, 5 * time.Minute
+
+// nodesWhere lists the nodes whose view meets a condition.
+func nodesWhere(f Facts, meets func(topology.View) bool) (nodes []string) {
+	for _, v := range f.Network {
+		if meets(v) {
+			nodes = append(nodes, string(v.Node))
+		}
+	}
+	return nodes
+}
+
+func timersTooShort(f Facts) string {
+	return named("network: lan is set, but other nodes are 50 ms or more away", nodesWhere(f, topology.View.TimersTooShort))
+}
+
+func timersTooLong(f Facts) string {
+	return named("network: wan is set, but all other nodes are nearby", nodesWhere(f, topology.View.TimersTooLong))
+}
+
+func leaseTooShort(f Facts) string {
+	return when(slices.ContainsFunc(f.Network, func(v topology.View) bool { return v.LeaseTooShort(f.FeatureLevel) }),
+		"the cluster spans sites, but at feature level %d its lease is long enough only with network: wan on every node", f.FeatureLevel)
+}
+
+func mislabelled(f Facts) string {
+	var labels []string
+	for _, v := range f.Network {
+		if label := v.Mislabelled(f.Labels); label != "" {
+			labels = append(labels, label)
+		}
+	}
+	slices.Sort(labels)
+	return named("nodes in different sites have the same datacenter label", slices.Compact(labels))
+}
+
+func relayed(f Facts) string {
+	var links []string
+	for _, v := range f.Network {
+		for _, l := range v.Links {
+			if l.Relayed() {
+				links = append(links, fmt.Sprintf("%s to %s via %s", v.Node, l.To, l.Via))
+			}
+		}
+	}
+	return named("cut, and relayed by another node", links)
+}

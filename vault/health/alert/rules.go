@@ -1,0 +1,518 @@
+package alert
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/health/topology"
+)
+
+// Severities: for a critical alert somebody is woken, and a warning can wait for the morning.
+// A notice reports what routine operation causes, or what is not urgent. It never changes an exit code.
+const Critical, Warning, Notice = "critical", "warning", "notice"
+
+// NoticesHeader is the gRPC metadata key with which a caller asks for notices among the alerts of the status.
+// Programs written before notices existed treat every alert as trouble, so they get none.
+const NoticesHeader = "conclave-notices"
+
+// Facts are what a node knows at one moment. Texts are empty where all is well.
+type Facts struct {
+	Now   fsm.Time
+	State *fsm.State
+	// Complete: State has all that this node ever applied. Until then, as after a start without a quorum, alerts about the cluster stay as they were.
+	Complete bool
+	Summary
+
+	Leaderless, Sealed, OtherTree bool
+	Gone                          []string // members that gossip does not hear
+	Disk, UsageLog, Logs, Anchor  string   // what status says of them
+	Summarised                    string   // whose uses the usage log has only summaries of
+	Clock                         string   // and of its clock; the leader, of all clocks
+	Receivers                     int      // that are behind
+	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
+	Certificate, Authority time.Time
+	// HostCertificate is when the first of the operator's certificates for the API port ends; zero: there is none.
+	HostCertificate time.Time
+	// BackupEvery is 0 if the node makes no backups. BackupAt is zero if it has made none.
+	BackupEvery  time.Duration
+	BackupAt     time.Time
+	BackupFailed bool
+	// Unsaved is when the oldest key material was made that the node has not brought to its backup destination; zero: there is none.
+	Unsaved time.Time
+	// BackedUp is true if this node has ever written a backup, by itself or for a client.
+	BackedUp bool
+	// NoLease: the node is unsealed and should serve, but has no lease. NoRestart: it is unsealed, and a restart would need custodians.
+	NoLease, NoRestart, ConsensusTrouble bool
+	// MayDecrypt counts the nodes that may decrypt against a restriction, and Unenrolled the members that the roster lacks.
+	MayDecrypt, Unenrolled int
+	// Refused counts the requests that this process has refused. Watch turns it into the count of the last RefusalsWithin.
+	Refused uint64
+}
+
+// Summary holds the facts about the cluster that the status reports too. A node reads them from its state, and a client from the
+// status, so that both evaluate the same predicates.
+type Summary struct {
+	NoMaster, Exposed, Rotating, Held, RosterDiffers bool
+	// AdministratorsUntil is when the last administrator's certificate expires; zero if none is valid.
+	AdministratorsUntil time.Time
+	// Names counts the keys and the destroyed keys.
+	Keys, KeysLeft, Names, NamesLeft uint64
+	DrillsOverdue                    int
+	Drained                          []string
+	// Restarted has, for each node, when another node last unsealed it.
+	Restarted map[string]time.Time
+	// Datacenters counts those with a member. NeedsOne is true if the loss of a single one would stop the cluster.
+	Datacenters int
+	NeedsOne    bool
+	// Network has a node's own view, or those of all nodes in a status. Labels has each member's datacenter.
+	Network      []topology.View
+	Labels       map[fsm.NodeID]string
+	FeatureLevel uint32
+}
+
+// Rule is a row of the table.
+type Rule struct {
+	Name, Severity string
+	// Cluster: it is about the replicated state, so all nodes raise it alike. Otherwise it is about the node that raises it.
+	Cluster bool
+	// Needs are the actions of which a caller must be allowed one to be told; nil: whoever may see the status.
+	Needs     []fsm.Action
+	Why, Next string
+
+	hold, calm time.Duration      // how long it must be so before it is raised, and not so before it is cleared
+	slow       bool               // it walks a table, so it is checked every slowEvery
+	read       func(*Facts)       // fills in from State the part of Summary that what needs; may be nil
+	what       func(Facts) string // the predicate: it describes the condition, or returns ""
+	// gathered: it needs the answers of all nodes, so it is evaluated only for a status. Receivers and metrics do not have it.
+	gathered bool
+	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
+	unanimous bool
+}
+
+// Watched reports whether nodes raise the condition.
+func (r Rule) Watched() bool { return !r.gathered }
+
+// Describe evaluates the named condition without its waiting time, and returns "" if it does not hold.
+// It is for the conditions that need no Facts.State.
+func Describe(name string, f Facts) string { return Alert{Name: name}.Rule().what(f) }
+
+// Limits of the rules. The status and the rules for Prometheus use the same ones.
+const (
+	day = 24 * time.Hour
+	// ManyRefusals within RefusalsWithin are more than a person makes by mistake.
+	ManyRefusals, RefusalsWithin = 50, 5 * time.Minute
+	// maxDates bounds the dates of keys that one check looks at.
+	maxDates = 50_000
+
+	authorityWithin       = 21 * day // for the cluster's CA and the last administrator's certificate
+	renewalWithin         = 30 * day // for the first notice of the latter
+	restartShown          = time.Hour
+	nodeCertificateWithin = 14 * day
+	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
+	compromiseShown       = 30 * day
+	awsCredentialsWithin  = 30 * day
+	missedBackups         = 2
+	savedWithin           = time.Minute
+	kmipClientWithin      = 30 * day
+	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
+)
+
+// NodeGone is also raised by Merge.
+const NodeGone = "node-gone"
+
+// DatacenterNeeded is raised by the node that gathers a status.
+const DatacenterNeeded = "datacenter-needed"
+
+var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, fsm.ReadCeremonies}
+
+// Rules are all alerts. Names never change, because people's scripts and dashboards have them.
+var Rules = []Rule{
+	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
+		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
+		what: func(f Facts) string { return when(f.Leaderless, "the node reaches no leader") }},
+	{Name: NodeGone, Severity: Warning, Cluster: true, hold: time.Minute, Why: "the cluster stops when half of its voters are gone", Next: "conclave status",
+		what: func(f Facts) string { return gone(f.Gone) }},
+	{Name: "node-sealed", Severity: Critical, hold: 5 * time.Minute,
+		Why: "it cannot use keys until custodians unseal it", Next: "conclave ceremony unseal --identity FILE",
+		what: func(f Facts) string { return when(f.Sealed, "the node is sealed") }},
+	{Name: "tree-differs", Severity: Critical, Why: "a disk is damaged, or somebody has changed a log", Next: "conclave log verify",
+		what: func(f Facts) string {
+			return when(f.OtherTree, "the node's lifecycle log differs from that of the other nodes")
+		}},
+	{Name: "disk-full", Severity: Critical, calm: 5 * time.Minute, Why: "on a full disk new keys are refused, and uses are not recorded", Next: "conclave help disk-full",
+		what: func(f Facts) string { return f.Disk }},
+	{Name: "clock-wrong", Severity: Warning, hold: time.Minute,
+		Why: "while the clocks are in doubt, keys may stay usable past their dates, and changes may be refused", Next: "conclave status",
+		what: func(f Facts) string { return f.Clock }},
+	{Name: "usage-log-full", Severity: Critical, Why: "uses that are not recorded cannot be audited", Next: "conclave help audit",
+		what: func(f Facts) string { return f.UsageLog }},
+	{Name: "usage-log-summarised", Severity: Warning, Why: "a summary lacks the time and request ID of each use",
+		Next: "conclave help audit", what: func(f Facts) string { return f.Summarised }},
+	{Name: "usage-log-cut", Severity: Critical, Why: "somebody may have removed or rewritten records of uses", Next: "conclave help audit",
+		what: func(f Facts) string { return f.Anchor }},
+	{Name: "logs-filling", Severity: Warning, hold: time.Minute, Why: "a full usage log records no uses", Next: "conclave help archive",
+		what: func(f Facts) string { return when(f.UsageLog == "", "%s", f.Logs) }},
+	{Name: "receiver-behind", Severity: Warning, hold: time.Minute,
+		Why:  "the SIEM or chat is missing events, and keys whose class requires forwarded usage records may be refused",
+		Next: "conclave status",
+		what: func(f Facts) string { return count(f.Receivers, "receiver is", "receivers are", "behind") }},
+	{Name: "refusals-repeated", Severity: Warning, Needs: overseers, calm: RefusalsWithin,
+		Why:  "a client is broken or hostile; look for \"request refused\" in the node's log to find its identity and address",
+		Next: "conclave help audit",
+		what: func(f Facts) string {
+			return when(f.Refused >= ManyRefusals, "%d requests were refused within 5 minutes", f.Refused)
+		}},
+	{Name: "backup-failed", Severity: Warning, Why: "what is not in a backup is lost with the cluster", Next: "conclave status",
+		what: func(f Facts) string { return when(f.BackupFailed, "the node's latest backup failed") }},
+	{Name: "backup-old", Severity: Critical, hold: 30 * time.Minute, Why: "what is not in a backup is lost with the cluster", Next: "conclave help backup", what: oldBackup},
+	{Name: "keys-not-backed-up", Severity: Critical,
+		Why: "data that the new keys protect is lost with the cluster", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(!f.Unsaved.IsZero() && f.Now.Time().Sub(f.Unsaved) >= savedWithin,
+				"key material made since %s is not at the backup destination", f.Unsaved.UTC().Format("2006-01-02 15:04 MST"))
+		}},
+	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
+		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
+	{Name: "authority-ending", Severity: Critical, Cluster: true, Why: "clients will refuse every node", Next: "conclave help certificates",
+		what: func(f Facts) string { return ending(f, "the cluster's authority", f.Authority, authorityWithin) }},
+	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true,
+		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator",
+		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, authorityWithin) }},
+	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused", Next: "conclave pki list",
+		what: func(f Facts) string {
+			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
+				"only certificates or tokens in the last tenth of their lifetime")
+		}},
+	{Name: "kmip-clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding},
+	{Name: "aws-credentials-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
+		Next: "conclave aws credential list",
+		what: func(f Facts) string {
+			return count(f.State.Schedule().CountEndingAWSCredentials(f.Now, awsCredentialsWithin),
+				"AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired")
+		}},
+	{Name: "host-certificate-ending", Severity: Warning,
+		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
+		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},
+	{Name: "keys-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "no new version will replace them, so they will stop signing and encrypting", Next: "conclave key list -o json",
+		what: func(f Facts) string {
+			return count(f.State.Schedule().CountEnding(f.Now.Add(keysWithin), maxDates), "key is", "keys are", "deactivated within 30 days")
+		}},
+	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "an attacker has their material, but they are not reported as compromised; key get on the compromised key lists them",
+		Next: "conclave help stolen-key",
+		what: func(f Facts) string {
+			return count(f.State.Compromises().CountTwins(), "key is", "keys are", "the same as a compromised one")
+		}},
+	{Name: "issuers-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "the certificates that they issue expire early, and they stop issuing when their own certificate expires",
+		Next: "conclave ca list",
+		what: func(f Facts) string {
+			return count(f.State.Issuers().CountEnding(f.Now.Add(keysWithin)),
+				"certificate authority needs", "certificate authorities need", "the next certificate")
+		}},
+	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
+		what: func(f Facts) string {
+			return count(f.State.Issuers().CountDistrusted(), "certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")
+		}},
+	{Name: "rotations-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute, Why: "keys are used for longer than is allowed; the cluster rotates only while it is unsealed", Next: "conclave status",
+		what: func(f Facts) string {
+			dates := f.State.Schedule()
+			return count(dates.Count(f.Now.Add(-time.Hour), fsm.DueRotate)+dates.CountWorn(maxDates), "rotation is", "rotations are", "overdue")
+		}},
+	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial,
+		Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
+		read: func(f *Facts) {
+			f.DrillsOverdue = those(f.State.Ceremonies().Drills(), func(d fsm.Drill) bool { return d.Overdue(f.Now) })
+		},
+		what: func(f Facts) string {
+			return count(f.DrillsOverdue, "custodian has", "custodians have", "not proved possession of their share for 180 days")
+		}},
+	{Name: "reviews-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "they stay in force, and nobody has confirmed that they are still needed", Next: "conclave grants list --overdue",
+		what: func(f Facts) string {
+			return count(those(f.State.Access().Grants(), func(g *fsm.Grant) bool { return !g.Deny && f.Now.After(g.ReviewBy) }), "grant is", "grants are", "past the date of review")
+		}},
+	{Name: "approvals-waiting", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a request expires after 24 hours, and its command is not executed", Next: "conclave request list",
+		what: func(f Facts) string {
+			as := f.State.Approvals()
+			return count(those(as.Requests(), func(r *fsm.ChangeRequest) bool { return r.Open(f.Now) && !as.Approved(r) }), "request waits", "requests wait", "for approval")
+		}},
+	{Name: "master-exposed", Severity: Critical, Cluster: true, Needs: custodial,
+		Why: "the master key protects every key in the cluster and in its backups", Next: "conclave help rotate-master",
+		read: func(f *Facts) { f.Exposed = f.State.Ceremonies().Exposure() != "" },
+		what: func(f Facts) string { return when(f.Exposed, "the master key is exposed; conclave status says how") }},
+	{Name: "node-no-lease", Severity: Critical, hold: 2 * time.Minute,
+		Why: "it cannot use keys", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(f.NoLease && !f.Leaderless, "the node is unsealed, but has no serving lease")
+		}},
+	{Name: "consensus-trouble", Severity: Warning, hold: 5 * time.Minute,
+		Why: "the node may fall behind the others", Next: "conclave status",
+		what: func(f Facts) string {
+			return when(f.ConsensusTrouble, "the node has trouble with replication")
+		}},
+	{Name: "restart-needs-custodians", Severity: Warning, hold: 5 * time.Minute,
+		Why: "it stays sealed after a restart", Next: "conclave help restart",
+		what: func(f Facts) string {
+			return when(f.NoRestart, "the node has no usable restart key")
+		}},
+	{Name: "keys-held", Severity: Warning, Cluster: true, slow: true,
+		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
+		read: func(f *Facts) { f.Held = !f.State.HeldSince().IsZero() },
+		what: func(f Facts) string { return when(f.Held, "keys are held after a recovery") }},
+	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
+		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
+		what: func(f Facts) string {
+			return count(f.MayDecrypt, "node may", "nodes may", "decrypt despite a restriction")
+		}},
+	{Name: "network-timers-short", Severity: Warning, hold: networkHold, calm: networkCalm,
+		Why: "no leader may last, and then no key can be used; remove the setting", Next: "conclave status", what: timersTooShort},
+	{Name: "lease-too-short", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
+		Why: "after the loss of the leader, the other sites stop using keys until they have elected another", Next: "conclave level raise",
+		what: leaseTooShort},
+	{Name: "datacenter-mislabelled", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
+		Why: "votes are spread by label, so the loss of one site may stop the cluster", Next: "conclave help alerts", what: mislabelled},
+	{Name: "link-relayed", Severity: Warning, hold: time.Minute, calm: networkCalm,
+		Why: "the link is slower, and depends on the relay", Next: "conclave status", what: relayed},
+	{Name: "network-timers-long", Severity: Notice, hold: time.Hour, calm: networkCalm,
+		Why: "failover and revocations take longer than necessary; remove the setting", Next: "conclave status", what: timersTooLong},
+	{Name: "node-restarted", Severity: Notice, Cluster: true,
+		Why: "if nobody restarted it, somebody else has the machine", Next: "conclave help machine-stolen",
+		read: readRestarts, what: restarted},
+	{Name: "master-missing", Severity: Notice, Cluster: true, hold: time.Hour,
+		Why: "no key can be created or used", Next: "conclave ceremony host",
+		read: func(f *Facts) { f.NoMaster = f.State.Cluster().MasterGeneration == 0 },
+		what: func(f Facts) string { return when(f.NoMaster, "there is no master key yet") }},
+	{Name: "master-rotation-unfinished", Severity: Notice, Cluster: true, hold: day,
+		Why: "the former master key is not erased yet", Next: "conclave help rotate-master",
+		read: func(f *Facts) { f.Rotating = f.State.Rotation().Step(f.State) != fsm.StepDone },
+		what: func(f Facts) string { return when(f.Rotating, "the rotation of the master key is not finished") }},
+	{Name: "keys-running-out", Severity: Notice, Cluster: true,
+		Why: "no key can be created once the limit is reached", Next: "conclave status", read: readKeys, what: runningOut},
+	{Name: "roster-outdated", Severity: Notice, Cluster: true, hold: time.Hour,
+		Why: "only nodes in the roster get shares and votes", Next: "conclave ceremony roster",
+		read: func(f *Facts) {
+			roster, _ := f.State.Roster()
+			f.RosterDiffers = roster.Version > 0 && f.Unenrolled+len(roster.Gone(f.State)) > 0
+		},
+		what: func(f Facts) string { return when(f.RosterDiffers, "the roster and the members of the cluster differ") }},
+	{Name: DatacenterNeeded, Severity: Notice, Cluster: true, gathered: true,
+		Why: "no key could be used until that datacenter is back", Next: "conclave status",
+		what: func(f Facts) string { // nobody expects a cluster in one datacenter to survive its loss
+			return when(f.Datacenters > 1 && f.NeedsOne, "the loss of one datacenter would stop the cluster")
+		}},
+	{Name: "administrator-renewal-due", Severity: Notice, Cluster: true, slow: true,
+		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave pki renew",
+		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, renewalWithin) }},
+	{Name: "backup-never", Severity: Notice, Cluster: true, unanimous: true,
+		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",
+		what: func(f Facts) string {
+			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
+				"no node has a record of a backup")
+		}},
+	{Name: "destruction-coming", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
+		Why: "a destruction can be cancelled only until its date", Next: "conclave key list --due-within 30d", what: destructions},
+	{Name: "key-compromised", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
+		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key", what: compromised},
+	{Name: "node-drained", Severity: Notice, Cluster: true,
+		Why: "it cannot use keys, and it stays sealed after a restart", Next: "conclave node undrain NODE",
+		read: readDrained, what: func(f Facts) string { return named("taken out of service", f.Drained) }},
+}
+
+// Scarce reports whether so little room is left, for keys or their names, that somebody should plan for it.
+func Scarce(taken, left uint64) bool { return left <= taken/scarceDivisor }
+
+func readKeys(f *Facts) {
+	n := f.State.CountKeys()
+	size := func(n int) uint64 { return uint64(max(n, 0)) }
+	f.Keys, f.KeysLeft, f.Names, f.NamesLeft = size(n.Living), size(n.Left()), size(n.Living+n.Destroyed), size(n.NamesLeft())
+}
+
+func runningOut(f Facts) string {
+	return when(Scarce(f.Keys, f.KeysLeft) || Scarce(f.Names, f.NamesLeft),
+		"the cluster has room for %d more keys", min(f.KeysLeft, f.NamesLeft))
+}
+
+func named(what string, nodes []string) string {
+	return when(len(nodes) > 0, "%s: %s", what, strings.Join(nodes, ", "))
+}
+
+func readRestarts(f *Facts) {
+	f.Restarted = map[string]time.Time{}
+	for _, n := range f.State.Nodes() {
+		if n.RemovedAt == 0 && n.Restart != nil {
+			f.Restarted[string(n.ID)] = n.Restart.At.Time()
+		}
+	}
+}
+
+func restarted(f Facts) string {
+	longAgo := func(node string) bool { return f.Now.Time().Sub(f.Restarted[node]) >= restartShown }
+	return named("restarted, and unsealed by another node", slices.DeleteFunc(slices.Sorted(maps.Keys(f.Restarted)), longAgo))
+}
+
+func readDrained(f *Facts) {
+	f.Drained = nil
+	for _, n := range f.State.Nodes() {
+		if standing := f.State.Standing(n); n.RemovedAt == 0 && (standing == fsm.StandingDraining || standing == fsm.StandingDrained) {
+			f.Drained = append(f.Drained, string(n.ID))
+		}
+	}
+}
+
+func kmipClientsEnding(f Facts) string {
+	const shown = 10
+	ending := f.State.ObjectClientsEnding(f.Now, f.Now.Add(kmipClientWithin))
+	var names []string
+	for _, who := range ending[:min(len(ending), shown)] {
+		names = append(names, string(who))
+	}
+	return count(len(ending), "KMIP client has", "KMIP clients have",
+		"a certificate that expires within 30 days, or has expired: "+strings.Join(names, ", "))
+}
+
+func destructions(f Facts) string {
+	n := f.State.Schedule().Count(f.Now.Add(keysWithin), fsm.DueDestroy)
+	return count(n, "key version is", "key versions are", "destroyed within 30 days")
+}
+
+func compromised(f Facts) string {
+	recent := func(v fsm.KeyVersion) bool {
+		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
+	}
+	n := 0
+	for k := range f.State.KeyRecords("", "", false, func(fsm.KeyName) bool { return true }) {
+		if slices.ContainsFunc(k.Versions, recent) {
+			n++
+		}
+	}
+	return count(n, "key was", "keys were", "reported as compromised within 30 days")
+}
+
+func when(is bool, format string, args ...any) string {
+	if !is {
+		return ""
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+func count(n int, one, many, rest string) string {
+	if n == 1 {
+		many = one
+	}
+	return when(n > 0, "%d %s %s", n, many, rest)
+}
+
+func those[T any](all []T, are func(T) bool) (n int) {
+	for _, one := range all {
+		if are(one) {
+			n++
+		}
+	}
+	return n
+}
+
+func gone(nodes []string) string {
+	return when(len(nodes) > 0, "no answer from %s", strings.Join(nodes, ", "))
+}
+
+func ending(f Facts, what string, at time.Time, within time.Duration) string {
+	return when(!at.IsZero() && at.Sub(f.Now.Time()) < within, "%s is valid until %s", what, at.UTC().Format(time.DateOnly))
+}
+
+func readAdministrators(f *Facts) {
+	f.AdministratorsUntil = time.Time{}
+	if until := f.State.AdministratorsUntil(f.Now); !until.IsZero() {
+		f.AdministratorsUntil = until.Time()
+	}
+}
+
+func lastAdministrator(f Facts, within time.Duration) string {
+	if f.AdministratorsUntil.IsZero() {
+		return "no administrator's certificate is valid"
+	}
+	return ending(f, "the last administrator's certificate", f.AdministratorsUntil, within)
+}
+
+func oldBackup(f Facts) string {
+	if f.BackupAt.IsZero() {
+		return when(f.BackupEvery != 0, "the node has no backup")
+	}
+	return when(f.BackupEvery != 0 && f.Now.Time().Sub(f.BackupAt) > missedBackups*f.BackupEvery,
+		"the node's newest backup is from %s", f.BackupAt.UTC().Format("2006-01-02 15:04 MST"))
+}
+
+// Alert is a rule that is raised.
+type Alert struct {
+	Name  string   `cbor:"name" json:"name"`
+	Node  string   `cbor:"-" json:"-"` // that it is about, as Merge says; empty: the cluster
+	Since fsm.Time `cbor:"since" json:"since"`
+	What  string   `cbor:"what" json:"what"`
+}
+
+// Rule of an alert. One that only a newer release knows is shown to those who may read the log.
+func (a Alert) Rule() Rule {
+	if i := slices.IndexFunc(Rules, func(r Rule) bool { return r.Name == a.Name }); i >= 0 {
+		return Rules[i]
+	}
+	return Rule{Name: a.Name, Severity: Warning, Needs: overseers,
+		Why: "a node with a newer release raised this alert", Next: "conclave help alerts"}
+}
+
+func (a Alert) rank() int {
+	return slices.Index([]string{Critical, Warning, Notice}, a.Rule().Severity)
+}
+
+// IsNotice reports whether the alert has the severity Notice.
+func (a Alert) IsNotice() bool { return a.Rule().Severity == Notice }
+
+func raisedByAll(raised map[string][]Alert, name string) bool {
+	for _, alerts := range raised {
+		if index(alerts, name) < 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// Merge makes one list of what the nodes have raised, the critical alerts first. An alert about the cluster is in it once, as the node says it that raised it first.
+// Silent nodes are in it at once: their alerts are not known, and an empty list would say that they have none.
+func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool) (all []Alert) {
+	for node, alerts := range raised {
+		for _, a := range alerts {
+			r := a.Rule()
+			if !r.Cluster {
+				a.Node = node
+			}
+			if r.unanimous && !raisedByAll(raised, a.Name) {
+				continue
+			}
+			if r.Needs == nil || slices.ContainsFunc(r.Needs, may) {
+				all = append(all, a)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Alert) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node),
+			cmp.Compare(a.Since, b.Since), cmp.Compare(a.What, b.What))
+	})
+	all = slices.CompactFunc(all, func(a, b Alert) bool { return a.Name == b.Name && a.Node == b.Node })
+	if len(silent) == 0 {
+		return all
+	}
+	if i := slices.IndexFunc(all, func(a Alert) bool { return a.Name == NodeGone }); i >= 0 {
+		all[i].What = gone(silent)
+		return all
+	}
+	warnings := len(all) - those(all, Alert.IsNotice)
+	return slices.Insert(all, warnings, Alert{Name: NodeGone, What: gone(silent)})
+}

@@ -1,0 +1,169 @@
+package alert
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+)
+
+const (
+	lookEvery = 5 * time.Second
+	// A slow rule is checked every slowEvery. One that took less than quick is checked at every look, so a small cluster does not wait.
+	slowEvery, quick = time.Minute, 5 * time.Millisecond
+)
+
+// Config of a Watch.
+type Config struct {
+	Facts func() Facts
+	// Record makes a change durable for the receivers. If it returns false, it is called again at the next look. nil: the node has no receivers.
+	Record func(ctx context.Context, a Alert, raised bool) bool
+	// File keeps what was recorded as raised over a restart. It is needed with Record.
+	File   string
+	Logger *slog.Logger
+}
+
+// Watch raises and clears the alerts of one node.
+type Watch struct {
+	cfg    Config
+	raised atomic.Pointer[[]Alert]
+
+	rules    []watched // as Rules
+	refused  []uint64  // Facts.Refused at the looks of the last RefusalsWithin
+	recorded []Alert   // as raised, and not yet as cleared
+	unsaved  bool
+}
+
+type watched struct {
+	alert   *Alert    // nil: it is not raised
+	what    string    // at the last check
+	changed time.Time // when what became empty, or stopped being so
+	rests   time.Time // until when it is not checked
+}
+
+// New reads what an earlier process had raised, and starts nothing.
+func New(cfg Config) *Watch {
+	w := &Watch{cfg: cfg, rules: make([]watched, len(Rules)), refused: []uint64{0}}
+	if cfg.Record != nil {
+		b, err := os.ReadFile(cfg.File)
+		if err == nil {
+			err = json.Unmarshal(b, &w.recorded)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			w.recorded = nil
+			cfg.Logger.Warn("the saved alert state cannot be read, so active alerts are raised again", "err", err)
+		}
+	}
+	for i, r := range Rules {
+		w.rules[i].changed = time.Now()
+		if at := index(w.recorded, r.Name); at >= 0 {
+			w.rules[i].alert, w.rules[i].what = new(w.recorded[at]), w.recorded[at].What
+		}
+	}
+	w.publish()
+	return w
+}
+
+func index(all []Alert, name string) int {
+	return slices.IndexFunc(all, func(a Alert) bool { return a.Name == name })
+}
+
+// Raised are the alerts as of the last look, in the order of Rules. The caller must not change them.
+func (w *Watch) Raised() []Alert { return *w.raised.Load() }
+
+// Run looks until ctx ends. It has no other end.
+func (w *Watch) Run(ctx context.Context) error {
+	tick := time.NewTicker(lookEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		w.look()
+		if w.cfg.Record != nil {
+			w.record(ctx)
+		}
+	}
+}
+
+// look measures how long something lasts by the monotonic clock, and dates by the cluster's.
+func (w *Watch) look() {
+	f := w.cfg.Facts()
+	w.refused = append(w.refused[max(0, len(w.refused)-int(RefusalsWithin/lookEvery)):], f.Refused)
+	f.Refused -= w.refused[0]
+	for i, r := range Rules {
+		s, now := &w.rules[i], time.Now()
+		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
+			continue
+		}
+		if r.read != nil {
+			r.read(&f)
+		}
+		what := r.what(f)
+		if r.slow && time.Since(now) >= quick {
+			s.rests = now.Add(slowEvery)
+		}
+		if (what == "") != (s.what == "") {
+			s.changed = now
+		}
+		s.what = what
+		switch lasted := now.Sub(s.changed); {
+		case what != "" && s.alert != nil:
+			s.alert.What = what
+		case what != "" && lasted >= r.hold:
+			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what}
+			say := w.cfg.Logger.Warn
+			if r.Severity == Notice {
+				say = w.cfg.Logger.Info
+			}
+			say("alert raised", "alert", r.Name, "what", what, "next", r.Next)
+		case what == "" && s.alert != nil && lasted >= r.calm:
+			s.alert = nil
+			w.cfg.Logger.Info("alert cleared", "alert", r.Name)
+		}
+	}
+	w.publish()
+}
+
+func (w *Watch) publish() {
+	var all []Alert
+	for _, s := range w.rules {
+		if s.alert != nil {
+			all = append(all, *s.alert)
+		}
+	}
+	w.raised.Store(&all)
+}
+
+// record brings what the receivers are told up to what is raised. The file is written last, so a crash repeats a record and loses none.
+func (w *Watch) record(ctx context.Context) {
+	raised := w.Raised()
+	w.recorded = slices.DeleteFunc(w.recorded, func(old Alert) bool {
+		at := index(raised, old.Name)
+		cleared := (at < 0 || raised[at].Since != old.Since) && w.cfg.Record(ctx, old, false)
+		w.unsaved = w.unsaved || cleared
+		return cleared
+	})
+	for _, a := range raised {
+		if index(w.recorded, a.Name) < 0 && !a.Rule().unanimous && w.cfg.Record(ctx, a, true) {
+			w.recorded, w.unsaved = append(w.recorded, a), true
+		}
+	}
+	if !w.unsaved {
+		return
+	}
+	b, err := json.Marshal(w.recorded)
+	if err == nil {
+		err = wholefile.Replace(w.cfg.File, b)
+	}
+	w.unsaved = err != nil // it is tried again; until then a restart repeats records
+}
