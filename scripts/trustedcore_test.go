@@ -39,12 +39,12 @@ var mayHoldSecrets = permits{
 	"vault/custody/backup":   "decrypts a backup with the key that is derived from the secret",
 	"vault/vaulttest":        "plays the custodians of test clusters; the program does not link it",
 
-	"cmd/internal/custodian":        "opens a custodian's identity file, signs with it and releases its share",
-	"cmd/internal/custody/paper.go": "shows a paper backup and reads it back",
-	"cmd/internal/recovery":         "reconstructs the secret to open a backup, a disk or a wallet",
-	"cmd/internal/logkey":           "opens a node's deposited log key with the backup key",
-	"cmd/internal/migrate/ca.go":    "wraps the CA key of release 0.1 under the master",
-	"cmd/internal/bench/measure.go": "makes a random master for a temporary token",
+	"cmd/internal/custodian":                 "opens a custodian's identity file, signs with it and releases its share",
+	"cmd/internal/commands/custody/paper.go": "shows a paper backup and reads it back",
+	"cmd/internal/recovery":                  "reconstructs the secret to open a backup, a disk or a wallet",
+	"cmd/internal/logkey":                    "opens a node's deposited log key with the backup key",
+	"cmd/internal/commands/migrate/ca.go":    "wraps the CA key of release 0.1 under the master",
+	"cmd/internal/commands/bench/measure.go": "makes a random master for a temporary token",
 }
 
 var implementations = []string{"hsm/soft", "hsm/pkcs11", "hsm/tpm"}
@@ -110,12 +110,13 @@ var unguarded = map[symbol]exception{
 
 // selfTests are the exceptions that use only keys of their own making.
 var selfTests = map[symbol]exception{
-	{"hsm/soft", "probe"}:             {"the self-test at start", nil},
-	{"hsm/pkcs11", "Open"}:            {"probes the device", permits{"cmd/internal/token": "opens a node's token"}},
-	{"hsm/pkcs11", "Create"}:          {"probes the device", permits{"cmd/internal/token": "creates a node's token"}},
-	{"hsm/pkcs11", "Rehearse"}:        {"tries what a node needs of a device", permits{"cmd/internal/token": "for conclave hsm probe"}},
-	{"cmd/internal/bench", "measure"}: {"measures a temporary token", permits{"cmd/internal/bench": "the command"}},
-	{"cmd/internal/bench", "cached"}:  {"measures a temporary token's memory", permits{"cmd/internal/bench": "the command"}},
+	{"hsm/soft", "probe"}:      {"the self-test at start", nil},
+	{"hsm/pkcs11", "Open"}:     {"probes the device", permits{"cmd/internal/token": "opens a node's token"}},
+	{"hsm/pkcs11", "Create"}:   {"probes the device", permits{"cmd/internal/token": "creates a node's token"}},
+	{"hsm/pkcs11", "Rehearse"}: {"tries what a node needs of a device", permits{"cmd/internal/token": "for conclave hsm probe"}},
+
+	{"cmd/internal/commands/bench", "measure"}: {"measures a temporary token", permits{"cmd/internal/commands/bench": "the command"}},
+	{"cmd/internal/commands/bench", "cached"}:  {"measures a temporary token's memory", permits{"cmd/internal/commands/bench": "the command"}},
 }
 
 // violations returns a line for each file that does something without a permit, and for each permit that is unused or has no reason.
@@ -183,10 +184,10 @@ func TestWhoUsesUnsafe(t *testing.T) {
 
 // plantedFiles cross the boundary in ways that an import does not show. want is what the test must say about each.
 var plantedFiles = map[string]struct{ text, want string }{
-	"cmd/internal/custody/planted_share.go": {`package custody
+	"cmd/internal/commands/custody/planted_share.go": {`package custody
 		import ("MODULE/cmd/internal/custodian"; "MODULE/fsm")
 		func _(h *custodian.Holder) { _, _ = h.Share(fsm.Roster{}) }`, "planted_share.go holds"},
-	"cmd/internal/custody/planted_sign.go": {`package custody
+	"cmd/internal/commands/custody/planted_sign.go": {`package custody
 		import "MODULE/cmd/internal/custodian"
 		func _(h *custodian.Holder) { h.Sign(nil) }`, "planted_sign.go holds"},
 	"vault/planted_master.go": {`package vault

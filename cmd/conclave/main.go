@@ -10,17 +10,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/conclave-vault/conclave/cmd/internal/backups"
-	"github.com/conclave-vault/conclave/cmd/internal/bench"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/backups"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/bench"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/compliance"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/dev"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/doctor"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/migrate"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
-	"github.com/conclave-vault/conclave/cmd/internal/compliance"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
-	"github.com/conclave-vault/conclave/cmd/internal/dev"
-	"github.com/conclave-vault/conclave/cmd/internal/doctor"
-	"github.com/conclave-vault/conclave/cmd/internal/migrate"
-	"github.com/conclave-vault/conclave/cmd/internal/report"
 	"github.com/conclave-vault/conclave/cmd/internal/version"
 )
 

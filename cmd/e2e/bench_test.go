@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/bench"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/bench"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 

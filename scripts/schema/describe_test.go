@@ -25,7 +25,7 @@ const module = "github.com/conclave-vault/conclave/"
 // scanned are the packages that make up a node, without its client-facing side. The raft log has its own schema in fsm/testdata.
 var scanned = []string{
 	"./cluster/...", "./vault/...", "./hsm/...",
-	"./cmd/internal/node", "./cmd/internal/datadir", "./cmd/internal/backups", "./cmd/internal/logkey",
+	"./cmd/internal/node", "./cmd/internal/datadir", "./cmd/internal/commands/backups", "./cmd/internal/logkey",
 	"./cmd/internal/nodesocket", "./cmd/internal/recovery", "./cmd/internal/autobackup",
 }
 

@@ -190,10 +190,10 @@ part_full() {
 part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
-  covers='cmd/internal/custodian/ cmd/internal/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
+  covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
-  package=cmd/e2e covers='cmd/internal/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
+  package=cmd/e2e covers='cmd/internal/commands/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
   pages='tokens compliance two-datacenters audit'
 
@@ -215,7 +215,7 @@ part guards "the compatibility checks catch five planted breaks" slice=5 lane=ba
 part_guards() { ./scripts/planted.sh compatibility; }
 
 part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/e2e/migrate pages=migrate \
-  covers='cmd/internal/(legacy|migrate)/ fsm/migration cmd/internal/recovery/migration'
+  covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
 
 part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
   files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/version/'

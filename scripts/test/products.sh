@@ -28,7 +28,7 @@ tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
 part rig "the cluster and the shell that the tests in interop use" slice=18 \
-  package=interop/rig covers="cmd/internal/dev/"
+  package=interop/rig covers="cmd/internal/commands/dev/"
 part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" slice=18 \
   package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
   covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
@@ -49,7 +49,7 @@ part browser "the driver of Chromium finds the faults that are planted in pages"
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" slice=21 \
   package=interop/console pages="console" install="$chromium jq" \
-  covers="transport/console/ vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/ops/console interop/browser/"
+  covers="transport/console/ vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
   covers="vault/identity/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"

@@ -16,11 +16,11 @@ import (
 
 // mayKnowAChain has the paths outside the chains' own folders that may name one.
 var mayKnowAChain = []string{
-	"fsm/walletfamilies.go",        // the table
-	"vault/wallet/chains.go",       // the list
-	"vault/wallet/hd/",             // BIP-32, which the chains on secp256k1 share
-	"transport/ethereum/",          // Ethereum's own JSON-RPC
-	"cmd/internal/bench/wallet.go", // a client that sends Ethereum transactions
+	"fsm/walletfamilies.go",                 // the table
+	"vault/wallet/chains.go",                // the list
+	"vault/wallet/hd/",                      // BIP-32, which the chains on secp256k1 share
+	"transport/ethereum/",                   // Ethereum's own JSON-RPC
+	"cmd/internal/commands/bench/wallet.go", // a client that sends Ethereum transactions
 }
 
 var (

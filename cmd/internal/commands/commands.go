@@ -11,10 +11,10 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/audit"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/integrations"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/ops"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/wallet"
 )
 
@@ -23,7 +23,7 @@ func With(more func(*cli.Env) []*cobra.Command) func(*cli.Env) []*cobra.Command 
 	return func(e *cli.Env) []*cobra.Command {
 		all := slices.Concat(
 			keys.Commands(e), ca.Commands(e), wallet.Commands(e), access.Commands(e), audit.Commands(e),
-			ops.Commands(e), credentials.Commands(e), integrations.Commands(e),
+			cluster.Commands(e), credentials.Commands(e), integrations.Commands(e),
 		)
 		if more != nil {
 			all = append(all, more(e)...)

@@ -25,10 +25,10 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 	"google.golang.org/grpc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/backups"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/backups"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/transporttest"

@@ -14,8 +14,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
-	"github.com/conclave-vault/conclave/cmd/internal/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
 )
 

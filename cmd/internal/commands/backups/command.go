@@ -13,8 +13,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/harden"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"

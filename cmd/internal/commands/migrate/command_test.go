@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/cmd/internal/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
-	"github.com/conclave-vault/conclave/cmd/internal/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )

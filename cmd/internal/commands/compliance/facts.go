@@ -11,7 +11,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 	"google.golang.org/grpc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/report"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"

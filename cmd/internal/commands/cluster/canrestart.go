@@ -1,4 +1,4 @@
-package ops
+package cluster
 
 import (
 	"github.com/spf13/cobra"

@@ -1,2 +1,0 @@
-// Package ops has the commands that show and operate the cluster: status, alerts, console, nodes, seal, feature level and clock.
-package ops
