@@ -39,7 +39,7 @@ find "$context/rootfs" -exec touch -h -d "@$committed" {} +
 cp Dockerfile .dockerignore "$context"
 
 docker build --quiet --network none --tag "$tag" \
-  --build-arg VERSION="$(<cmd/internal/version/VERSION)" \
+  --build-arg VERSION="$(<cmd/internal/process/version/VERSION)" \
   --build-arg REVISION="$revision" \
   --build-arg CREATED="$(date -u -d "@$committed" +%Y-%m-%dT%H:%M:%SZ)" \
   "$context" >/dev/null

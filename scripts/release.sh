@@ -6,7 +6,7 @@
 #   ./scripts/release.sh --trial                                   any commit, and neither a key nor the network; GOTOOLCHAIN=local spares it the Go of go.mod
 #   ./scripts/release.sh --trial --target deb                      only that target: amd64, arm64, amd64_fips, deb or sbom; repeatable
 #
-# The number is in cmd/internal/version/VERSION. Go needs three parts in a tag, so release 0.4 has the tag v0.4.0.
+# The number is in cmd/internal/process/version/VERSION. Go needs three parts in a tag, so release 0.4 has the tag v0.4.0.
 # CONCLAVE_VULNDB=file:///FOLDER is a copy of the vulnerability database, where vuln.go.dev cannot be reached: golang.org/x/vulndb has one in data/osv.
 set -euo pipefail
 umask 022 # the packages' files have the modes they are made with
@@ -32,13 +32,13 @@ while [ $# -gt 0 ]; do
 done
 wanted() { [[ -z $targets || $targets == *" $1 "* ]]; }
 
-version=$(<cmd/internal/version/VERSION)
+version=$(<cmd/internal/process/version/VERSION)
 tag=v$(sed -E 's/^([0-9]+[.][0-9]+)(-|$)/\1.0\2/' <<<"$version")
 # go install and the SBOM take their version from the tag, so it must agree with what the program says, even in a trial.
 tags=$(git tag --points-at HEAD --list 'v[0-9]*' 2>/dev/null) || tags=
-[[ -z $tags || $tags == "$tag" ]] || die "this commit has the tag ${tags//$'\n'/, }, but cmd/internal/version/VERSION says $version, whose tag is $tag"
+[[ -z $tags || $tags == "$tag" ]] || die "this commit has the tag ${tags//$'\n'/, }, but cmd/internal/process/version/VERSION says $version, whose tag is $tag"
 if [ -z "$trial" ]; then
-  [[ $version != *-dev ]] || die "$version is a build between releases; write the release's number to cmd/internal/version/VERSION, or add --trial"
+  [[ $version != *-dev ]] || die "$version is a build between releases; write the release's number to cmd/internal/process/version/VERSION, or add --trial"
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
   [ -n "$tags" ] || die "this commit has no tag; make one: git tag -s $tag"
   [ -r "${CONCLAVE_RELEASE_KEY:-}" ] || die "name the SSH key to sign with in CONCLAVE_RELEASE_KEY"

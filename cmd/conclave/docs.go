@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
-	"github.com/conclave-vault/conclave/cmd/internal/version"
+	"github.com/conclave-vault/conclave/cmd/internal/process/version"
 )
 
 // With the tag docs the program can also write its manual pages (man1/) and its reference (commands.md) into a folder. Nobody needs that on a node, so the

@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
-	"github.com/conclave-vault/conclave/cmd/internal/version"
+	"github.com/conclave-vault/conclave/cmd/internal/process/version"
 )
 
 // more is a command that only some builds have.

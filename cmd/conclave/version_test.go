@@ -9,7 +9,7 @@ import (
 // A test binary has neither a tag nor a commit, like a build outside git.
 func TestTheProgramSaysItsNumberWithoutGit(t *testing.T) {
 	s := &shell{t: t, dir: t.TempDir()}
-	file, err := os.ReadFile("../internal/version/VERSION")
+	file, err := os.ReadFile("../internal/process/version/VERSION")
 	s.check(err)
 	number := strings.TrimSpace(string(file))
 	for line, want := range map[string]string{

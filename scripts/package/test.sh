@@ -20,7 +20,7 @@ for place in "$a" "$b"; do
   git clone -q --no-tags . "$place"
   git -C "$place" checkout -q --detach "${commit:-HEAD}"
 done
-version=$(<cmd/internal/version/VERSION)
+version=$(<cmd/internal/process/version/VERSION)
 
 # refused TEXT ARGUMENT...: release.sh fails, and says this.
 refused() {
@@ -28,7 +28,7 @@ refused() {
   grep -qF "$1" "$dir/log" || die "release.sh ${*:2} did not say \"$1\": $(tail "$dir/log")"
 }
 git -C "$a" tag v0.0.1
-refused "has the tag v0.0.1, but cmd/internal/version/VERSION says $version" --trial
+refused "has the tag v0.0.1, but cmd/internal/process/version/VERSION says $version" --trial
 git -C "$a" tag -d v0.0.1 >/dev/null
 [[ $version != *-dev ]] || refused "$version is a build between releases"
 refused "there is no target 'rpm'" --trial --target rpm

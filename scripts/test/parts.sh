@@ -218,7 +218,7 @@ part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/
   covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
 
 part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
-  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/version/'
+  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/'
 part_release() { ./scripts/package/test.sh; }
 
 # engine succeeds if a Docker engine answers; else it says why not.

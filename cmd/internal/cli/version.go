@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/conclave-vault/conclave/cmd/internal/version"
+	"github.com/conclave-vault/conclave/cmd/internal/process/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 )

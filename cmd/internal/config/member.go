@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cmd/internal/version"
+	"github.com/conclave-vault/conclave/cmd/internal/process/version"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )

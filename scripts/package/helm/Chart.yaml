@@ -2,7 +2,7 @@ apiVersion: v2
 name: conclave
 description: A Conclave cluster, a distributed key vault
 type: application
-# Helm cannot read cmd/internal/version/VERSION, so a test keeps these two equal to it. A chart's version needs three parts.
+# Helm cannot read cmd/internal/process/version/VERSION, so a test keeps these two equal to it. A chart's version needs three parts.
 version: 0.4.0-dev
 appVersion: "0.4-dev"
 kubeVersion: ">=1.29.0-0"

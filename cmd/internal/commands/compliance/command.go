@@ -17,7 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
-	"github.com/conclave-vault/conclave/cmd/internal/version"
+	"github.com/conclave-vault/conclave/cmd/internal/process/version"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/files/textfile"

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cluster/space"
-	"github.com/conclave-vault/conclave/cmd/internal/harden"
+	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 )
 
 // Limits of clocks. A serving lease allows for clocks that differ in rate by 10 % and never for one that stands still.

@@ -22,7 +22,7 @@ func TestTheNumberIsTheSameEverywhere(t *testing.T) {
 		"CHANGELOG.md":                    "\n## " + String() + " (",
 		"docs/operations/upgrade.md":      "\n| " + String() + " |",
 	} {
-		text, err := os.ReadFile("../../../" + file)
+		text, err := os.ReadFile("../../../../" + file)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
-	"github.com/conclave-vault/conclave/cmd/internal/bootclock"
+	"github.com/conclave-vault/conclave/cmd/internal/process/bootclock"
 )
 
 func TestAReadingLiesBetweenTwoOfTheKernel(t *testing.T) {
