@@ -6,17 +6,17 @@
 //
 // The parts, each with its state, its goroutines, its calls between nodes and its tests
 //
-//	Control   vault/control   gets commands into the log, and restrictions into force
-//	Seal      vault/custody/seal      custodians, and whether this process may use the master
+//	Control   vault/control            gets commands into the log, and restrictions into force
+//	Seal      vault/custody/seal       custodians, and whether this process may use the master
 //	Members   vault/identity/members   nodes and clients: founding, admission, removal, certificates, status
-//	Record    vault/audit/record    the lifecycle log
+//	Record    vault/audit/record       the lifecycle log
 //	Access    vault/identity/access    grants, groups and requests for approval
 //	Logins    vault/identity/oidc      sessions for people who log in at an OpenID Connect provider
-//	Issuers   vault/issuer    certificates and tokens for others
+//	Issuers   vault/issuer             certificates and tokens for others
 //	Factors   vault/identity/factors   TOTP devices and security keys
 //	AWS       vault/identity/awscreds  the secrets by which SigV4 signatures are checked
-//	Objects   vault/objects   the secrets of KMIP clients
-//	Tang      vault/tang      key uses for Clevis
+//	Objects   vault/objects            the secrets of KMIP clients
+//	Tang      vault/tang               key uses for Clevis
 //	Keys      keys.go, keyorder.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets
 //	Classes   classes.go

@@ -1,5 +1,13 @@
 // Package identity is the folder of the packages that establish who a caller is, and that manage what callers are granted.
 // It defines only what several of them share. vault/policy decides whether a request is allowed.
+//
+//	members   nodes and clients: admission, removal, certificates and API tokens
+//	pki       makes and reads the cluster's own certificates
+//	foreign   clients of an external CA
+//	oidc      logins at an OpenID Connect provider
+//	factors   TOTP devices and security keys
+//	awscreds  AWS credentials
+//	access    grants, groups and requests for approval
 package identity
 
 import "context"

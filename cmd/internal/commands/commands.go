@@ -1,5 +1,5 @@
-// Package commands assembles the commands that call a running cluster. Each group of conclave --help has a package below this one, and
-// all of them stand in the frame of package cli. The tests here run whole command lines against a cluster.
+// Package commands assembles the commands that only call a running cluster. Every command is in a package below this one, and uses the
+// frame of package cli; cmd/conclave adds those that With leaves out. The tests here run whole command lines against a cluster.
 package commands
 
 import (

@@ -1,0 +1,5 @@
+// Package health is the folder of the packages that judge whether a cluster needs attention. It has no code.
+//
+//	alert     the conditions that raise an alert, and their Prometheus rules
+//	topology  the measured network between the nodes, and whether the settings fit it
+package health

@@ -1,0 +1,5 @@
+// Package keyinfo is the folder of the packages that describe a key without using it. It has no code.
+//
+//	keyops    the operations that a key supports
+//	keydates  the changes that are scheduled for a key
+package keyinfo
