@@ -25,6 +25,9 @@ func (t *Token) ChangePIN(ctx context.Context, old, next []byte) error {
 		if subtle.ConstantTimeCompare(kept, old) != 1 {
 			return hsm.ErrPIN
 		}
+		if t.pinRefused.Load() {
+			return errPINChanged
+		}
 		if bytes.Equal(old, next) {
 			return nil
 		}
@@ -49,12 +52,18 @@ func (t *Token) setPIN(old, next []byte) error {
 	if !fits(next, info) {
 		return fmt.Errorf("%w: a new PIN of %d bytes, the device accepts %d to %d", hsm.ErrInput, len(next), info.MinPinLen, info.MaxPinLen)
 	}
+	if err := mayTry(info.Flags, false); err != nil { // the device counts a wrong old PIN like a failed login
+		return err
+	}
 	err = l.administrative(func(w p11.SessionHandle) error { return t.module.setPIN(w, old, next) })
 	switch codeOf(err) {
 	case p11.CKR_PIN_INVALID, p11.CKR_PIN_LEN_RANGE:
 		return fmt.Errorf("%w: the device does not accept the new PIN: %w", hsm.ErrInput, err)
 	case p11.CKR_PIN_INCORRECT, p11.CKR_PIN_LOCKED:
-		return fmt.Errorf("%w: %w: it was changed by another program; restart the node with the current PIN", hsm.ErrPIN, err)
+		if codeOf(err) == p11.CKR_PIN_INCORRECT {
+			t.noteRefusal(info)
+		}
+		return fmt.Errorf("%w: %w", err, errPINChanged)
 	}
 	if err != nil {
 		return fmt.Errorf("changing the PIN: %w", l.fault(err))

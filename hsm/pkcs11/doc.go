@@ -21,7 +21,7 @@
 //   - Nothing is believed of a module that was not tried at the start: see probe.go. One that computes wrongly or does not
 //     enforce its attributes is refused (ErrModule).
 //   - A PIN is tried once for each call of Open or Create, and once for each rebuilding (below). One that the device refuses is never
-//     tried again: devices count.
+//     tried again: devices count. Options.Attempts extends that to later processes (login.go).
 //   - A session on which anything is left active (CKR_OPERATION_ACTIVE) is closed and replaced. Objects made on the way are
 //     destroyed on every path; what cannot be destroyed goes with its session.
 //   - An unwrapped key is handed out only after it proved to be what its binding says.

@@ -233,7 +233,7 @@ func SetFirstPIN(opt Options, pin []byte) error {
 	all, err := m.slots()
 	for _, s := range all {
 		if err == nil && trim(s.token.Label) == opt.Label {
-			err = m.setUserPIN(s.id, nil, pin)
+			err = m.setUserPIN(Options{}, new(starting), slotOf{id: s.id}, nil, pin)
 		}
 	}
 	return errors.Join(err, m.release())
@@ -301,7 +301,7 @@ func (t *Token) InitializeAgain(soPIN, pin []byte) error {
 	if err := t.module.initToken(l.slot, soPIN, t.opt.Label); err != nil {
 		return err
 	}
-	return t.module.setUserPIN(l.slot, soPIN, pin)
+	return t.module.setUserPIN(Options{}, new(starting), slotOf{id: l.slot}, soPIN, pin)
 }
 
 // MakeOtherNodeKeys makes the keys of another node on the token, after InitializeAgain.

@@ -52,22 +52,26 @@ func initialize(opt Options, s *starting, soPIN, pin []byte) (err error) {
 	if err := s.proceed(); err != nil {
 		return err
 	}
+	if begun && slot.token.Flags&(p11.CKF_SO_PIN_FINAL_TRY|p11.CKF_SO_PIN_LOCKED) != 0 {
+		return fmt.Errorf("%w: the security officer's PIN is locked, or one more wrong one would lock it; use the vendor's tool", hsm.ErrPIN)
+	}
 	if !begun {
+		opt.Attempts = nil // the token gets this PIN now
 		if err := m.initToken(slot.id, soPIN, opt.Label); err != nil {
 			return fmt.Errorf("initialising a token: %w", err)
 		}
 	}
-	return m.setUserPIN(slot.id, soPIN, pin)
+	return m.setUserPIN(opt, s, slot, soPIN, pin)
 }
 
 // setUserPIN ends the officer's login by closing its only session.
-func (m *module) setUserPIN(slot uint, soPIN, pin []byte) (err error) {
-	s, err := m.ctx.OpenSession(slot, p11.CKF_SERIAL_SESSION|p11.CKF_RW_SESSION)
+func (m *module) setUserPIN(opt Options, waiting *starting, slot slotOf, soPIN, pin []byte) (err error) {
+	s, err := m.ctx.OpenSession(slot.id, p11.CKF_SERIAL_SESSION|p11.CKF_RW_SESSION)
 	if err != nil {
 		return fmt.Errorf("setting the user PIN: %w", check("C_OpenSession", err))
 	}
 	defer func() { err = errors.Join(err, check("C_CloseSession", m.ctx.CloseSession(s))) }()
-	if err := m.login(s, p11.CKU_SO, soPIN); err != nil {
+	if err := m.firstLogin(opt, waiting, slot, s, p11.CKU_SO, soPIN); err != nil {
 		return fmt.Errorf("setting the user PIN: %w", err)
 	}
 	if err := m.initPIN(s, pin); err != nil {
@@ -230,22 +234,18 @@ func (l *link) logIn(pin []byte, token p11.TokenInfo) error {
 	if err != nil {
 		return err
 	}
-	if err := t.starting.proceed(); err != nil {
+	t.log.Debug("logging in", "serial", t.info.Serial) // once per link: devices count wrong PINs
+	if slot := (slotOf{id: l.slot, token: token}); t.link.Load() == nil {
+		err = t.module.firstLogin(t.opt, t.starting, slot, root, p11.CKU_USER, pin)
+	} else {
+		err = t.loginAgain(slot, root, pin)
+	}
+	if err != nil {
 		l.closeSession(root)
 		return err
 	}
-	t.log.Debug("logging in", "serial", t.info.Serial) // once per link: devices count wrong PINs
-	err = t.module.login(root, p11.CKU_USER, pin)
-	if err == nil {
-		l.root = root
-		return nil
-	}
-	flags := token.Flags
-	if now, infoErr := t.module.ctx.GetTokenInfo(l.slot); infoErr == nil {
-		flags = now.Flags
-	}
-	l.closeSession(root)
-	return pinError(err, flags)
+	l.root = root
+	return nil
 }
 
 // mayTry refuses a login that could lock the token for good: one more wrong PIN would.

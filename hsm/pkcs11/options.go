@@ -38,6 +38,8 @@ type Options struct {
 	// Careful is for tools that only look: the PIN is not tried where a wrong one was given since the last login, because devices count. A token
 	// without a node's keys opens too; its Identity and Exchange are nil.
 	Careful bool
+	// Attempts, if not nil, decides whether the PIN is tried, and is told the result. For Initialize, that is the security officer's PIN.
+	Attempts Attempts
 	// Thorough is for tools that try a device: RSA keys of every size are generated, which may take minutes.
 	Thorough bool
 	// Patience is how long Close waits for calls of the module that are under way; then it gives up (ErrHung). 0: 10 s.

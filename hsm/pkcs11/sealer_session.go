@@ -63,11 +63,11 @@ func (s Sealer) inSession(waiting *starting, pin []byte, use func(sealingKey) ([
 	}
 	defer func() { _ = m.ctx.CloseSession(k.session) }()
 	if pin != nil {
-		if err := errors.Join(mayTry(slot.token.Flags, s.Options.Careful), waiting.proceed()); err != nil {
+		if err := mayTry(slot.token.Flags, s.Options.Careful); err != nil {
 			return r, err
 		}
-		if err := m.login(k.session, p11.CKU_USER, pin); err != nil {
-			return r, pinError(err, slot.token.Flags)
+		if err := m.firstLogin(s.Options, waiting, slot, k.session, p11.CKU_USER, pin); err != nil {
+			return r, err
 		}
 		defer func() { _ = m.ctx.Logout(k.session) }()
 	}

@@ -41,6 +41,8 @@ type Token struct {
 	turns *drain.Turns[*session]
 	link  atomic.Pointer[link] // never nil; the supervisor replaces a lost one
 	pin   *memlock.Secret
+	// pinRefused is set once the device has refused pin, which is then never sent to it again.
+	pinRefused atomic.Bool
 
 	// Of the supervisor (supervise.go). A link is sent to losses once, when it is lost, and there is never more than one.
 	losses              chan *link

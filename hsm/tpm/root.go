@@ -4,13 +4,20 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/google/go-tpm/tpm2"
 	"github.com/google/go-tpm/tpm2/transport"
 )
 
-// persistentSRK is the conventional handle of a storage root key that all programs on a machine share.
-const persistentSRK tpm2.TPMHandle = 0x81000001
+// Handles of persistent storage root keys. The first is the conventional one, which all programs on a machine share. The second is for
+// machines where the first lacks noDA: replacing it would destroy what is sealed under it.
+const (
+	sharedSRK tpm2.TPMHandle = 0x81000001
+	secondSRK tpm2.TPMHandle = 0x81000002
+)
+
+var persistentSRKs = []tpm2.TPMHandle{sharedSRK, secondSRK}
 
 // rootKey is a storage root key that is ready for use.
 type rootKey struct {
@@ -36,7 +43,8 @@ func newRoot(handle tpm2.TPMHandle, area tpm2.TPM2BPublic) (rootKey, error) {
 func derivedRoot(t transport.TPM) (rootKey, error) {
 	created, err := tpm2.CreatePrimary{PrimaryHandle: tpm2.TPMRHOwner, InPublic: tpm2.New2B(tpm2.ECCSRKTemplate)}.Execute(t)
 	if errors.Is(err, tpm2.TPMRCBadAuth) {
-		return rootKey{}, fmt.Errorf("its owner hierarchy has a password, so the storage root key must be at %#x: %w", persistentSRK, err)
+		return rootKey{}, fmt.Errorf("its owner hierarchy has a password, so the storage root key must be at %#x or %#x: %w",
+			sharedSRK, secondSRK, err)
 	}
 	if err != nil {
 		return rootKey{}, fmt.Errorf("creating the storage root key: %w", err)
@@ -44,29 +52,44 @@ func derivedRoot(t transport.TPM) (rootKey, error) {
 	return newRoot(created.ObjectHandle, created.OutPublic)
 }
 
-func persistentRoot(t transport.TPM) (rootKey, error) {
-	read, err := tpm2.ReadPublic{ObjectHandle: persistentSRK}.Execute(t)
+func persistentRoot(t transport.TPM, handle tpm2.TPMHandle) (rootKey, error) {
+	read, err := tpm2.ReadPublic{ObjectHandle: handle}.Execute(t)
 	if err != nil {
 		return rootKey{}, err
 	}
-	return newRoot(persistentSRK, read.OutPublic)
+	return newRoot(handle, read.OutPublic)
 }
 
-// chooseRoot prefers the derived key, because another program may replace the persistent one.
+// lockable reports whether the dictionary attack lockout applies to the key. A TPM counts each power cut after a use of such a key as a
+// wrong password, even if the key has none.
+func (r rootKey) lockable() bool { return !r.public.ObjectAttributes.NoDA }
+
+// chooseRoot prefers the derived key, because another program may replace a persistent one. It never returns a lockable key.
 func chooseRoot(t transport.TPM) (rootKey, error) {
 	root, err := derivedRoot(t)
-	if errors.Is(err, tpm2.TPMRCBadAuth) {
-		if persistent, missing := persistentRoot(t); missing == nil {
+	if !errors.Is(err, tpm2.TPMRCBadAuth) {
+		return root, err
+	}
+	for _, handle := range persistentSRKs {
+		persistent, missing := persistentRoot(t, handle)
+		if use := persistent.public.ObjectAttributes; missing != nil || !use.Restricted || !use.Decrypt {
+			continue
+		}
+		if !persistent.lockable() {
 			return persistent, nil
 		}
+		err = fmt.Errorf("the storage root key at %#x: %w; create one with noDA at %#x or %#x (conclave help sealed-keystore)",
+			handle, ErrLockable, sharedSRK, secondSRK)
 	}
-	return root, err
+	return rootKey{}, err
 }
 
 // findRoot returns the SRK with the given name, or ErrOtherTPM.
 func findRoot(t transport.TPM, name []byte) (rootKey, error) {
-	if root, err := persistentRoot(t); err == nil && bytes.Equal(root.name.Buffer, name) {
-		return root, nil
+	for _, handle := range persistentSRKs {
+		if root, err := persistentRoot(t, handle); err == nil && bytes.Equal(root.name.Buffer, name) {
+			return root, nil
+		}
 	}
 	root, err := derivedRoot(t)
 	if err == nil && !bytes.Equal(root.name.Buffer, name) {
@@ -83,7 +106,7 @@ func (r rootKey) session(encryption tpm2.AuthOption) tpm2.Session {
 }
 
 func (r rootKey) release(t transport.TPM) {
-	if r.handle != persistentSRK {
+	if !slices.Contains(persistentSRKs, r.handle) {
 		flush(t, r.handle)
 	}
 }

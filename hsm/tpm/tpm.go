@@ -2,7 +2,8 @@
 //
 // The secret becomes a sealed data object under the TPM's storage root key (SRK). Nothing is stored in the TPM. The object has no PCR
 // policy, because one firmware update would then lock every node at once. It has no password either, and is exempt from the dictionary
-// attack lockout, which power cuts can trigger: the keystore's PIN is a separate factor.
+// attack lockout, which power cuts can trigger: the keystore's PIN is a separate factor. Seal requires that exemption (noDA) of
+// the SRK too. Unseal does not, because releases up to 0.3 sealed under any persistent SRK.
 //
 // The secret crosses the bus only in encrypted sessions that are salted to the SRK. Seal trusts the SRK that it finds. The blob records
 // that key's name, and Unseal accepts no other.
@@ -15,14 +16,21 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/google/go-tpm/tpm2"
 	"github.com/google/go-tpm/tpm2/transport"
 	"golang.org/x/crypto/cryptobyte"
 )
 
+// ErrLockable means that Seal found only a storage root key that is subject to the dictionary attack lockout.
+var ErrLockable = errors.New("it lacks the attribute noDA, so a few power cuts would lock the node out")
+
 // Errors of Unseal.
 var (
+	// ErrLockout means that the TPM refuses the blob's storage root key for the time being.
+	ErrLockout = errors.New("the TPM is in its dictionary attack lockout, which power cuts can cause. The lockout is temporary, " +
+		"and the keystore is intact: do not clear the TPM")
 	// ErrOtherTPM means that the TPM does not have the storage root key under which the blob was sealed.
 	ErrOtherTPM = errors.New("this is a different TPM, or it has been cleared")
 	// ErrBlob means that Seal did not produce the blob.
@@ -33,6 +41,8 @@ var (
 type Device struct {
 	// Path is a character device such as /dev/tpmrm0, or the Unix socket of a software TPM. There is no default.
 	Path string
+	// Lockable, if not nil, is called by Unseal if the blob's storage root key lacks noDA. lockedOut says whether Unseal fails for that.
+	Lockable func(lockedOut bool)
 }
 
 // A blob is blobTag, then the SRK's name and the object's public and private areas, each preceded by a two-byte length.
@@ -94,6 +104,13 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 			ParentHandle: tpm2.NamedHandle{Handle: root.handle, Name: root.name},
 			InPublic:     tpm2.BytesAs2B[tpm2.TPMTPublic](public), InPrivate: tpm2.TPM2BPrivate{Buffer: private},
 		}.Execute(t)
+		lockedOut := errors.Is(err, tpm2.TPMRCLockout)
+		if root.lockable() && d.Lockable != nil {
+			d.Lockable(lockedOut)
+		}
+		if lockedOut {
+			return lockout(t)
+		}
 		if err != nil {
 			return fmt.Errorf("loading the sealed object: %w", err)
 		}
@@ -108,6 +125,21 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 		return nil
 	})
 	return secret, err
+}
+
+// lockout returns ErrLockout with the ways to end it.
+func lockout(t transport.TPM) error {
+	const reset = "end the lockout with: tpm2_dictionarylockout --clear-lockout"
+	reply, err := tpm2.GetCapability{
+		Capability: tpm2.TPMCapTPMProperties, Property: uint32(tpm2.TPMPTLockoutInterval), PropertyCount: 1,
+	}.Execute(t)
+	if err == nil {
+		if p, err := reply.CapabilityData.Data.TPMProperties(); err == nil && len(p.TPMProperty) == 1 {
+			interval := time.Duration(p.TPMProperty[0].Value) * time.Second
+			return fmt.Errorf("%w. Leave the machine on, because the TPM forgets one failure every %s, or %s", ErrLockout, interval, reset)
+		}
+	}
+	return fmt.Errorf("%w. Leave the machine on and wait, or %s", ErrLockout, reset)
 }
 
 // describe names the TPM by its manufacturer and vendor strings, which are five consecutive properties of four characters each.

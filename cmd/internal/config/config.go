@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"os"
 	"os/user"
@@ -113,6 +114,8 @@ type HSM struct {
 	PKCS11 PKCS11 `yaml:"pkcs11"`
 	// PIN names exactly one source of the token's PIN. The PIN itself is never in this file. Required.
 	PIN PIN `yaml:"pin"`
+	// PINRetry allows one more attempt with a PIN that a PKCS #11 device has refused, each time that you raise it. Default: 0.
+	PINRetry int `yaml:"pin_retry"`
 }
 
 // Types of token.
@@ -398,6 +401,9 @@ func (h HSM) validate() error {
 	}
 	if sources != 1 {
 		return fmt.Errorf("hsm.pin: %d sources; give exactly one of file, fd, prompt", sources)
+	}
+	if h.PINRetry < 0 || h.PINRetry > math.MaxInt32 {
+		return fmt.Errorf("hsm.pin_retry: %d; use the number that the error about the PIN names, or leave it out", h.PINRetry)
 	}
 	if h.CacheKeys < 0 {
 		return fmt.Errorf("hsm.cache_keys: %d; use a positive number, or 0 for the default", h.CacheKeys)

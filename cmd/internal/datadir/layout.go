@@ -55,6 +55,9 @@ const (
 // FeedFile names the file that says how far a receiver of the logs has got.
 func FeedFile(kind, receiver string) string { return kind + "-" + receiver + ".json" }
 
+// PINAttemptsFile names the file that counts the failed logins to a PKCS #11 token.
+func PINAttemptsFile(token string) string { return "pin-attempts-" + token + ".json" }
+
 // TokenPath is where the embedded token of a data directory lies; its lock file has ".lock" behind it.
 func TokenPath(dir string) string { return filepath.Join(dir, TokenFile) }
 

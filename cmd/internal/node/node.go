@@ -105,16 +105,19 @@ func (n *node) openToken(context.Context) (err error) {
 	}
 	_, member := datadir.LoadMembership(n.cfg.DataDir)
 	stranger := errors.Is(member, datadir.ErrNoCluster)
-	if stranger && n.cfg.Join.TokenFile != "" {
+	if stranger && n.cfg.Join.TokenFile == "" { // it cannot start, so it must not spend an attempt of a device's PIN
+		return member
+	}
+	if stranger {
 		var made bool
 		if made, err = token.MakePIN(n.cfg); made {
 			n.log.Info("a random PIN was made for this node's token, which does not open without it; keep a copy away from this disk", "file", n.cfg.HSM.PIN.File)
 		}
 		if err == nil {
-			n.token, err = token.OpenOrCreate(n.cfg, n.log)
+			n.token, err = token.OpenForServer(n.cfg, true, n.log)
 		}
 	} else {
-		n.token, err = token.Open(n.cfg, n.log)
+		n.token, err = token.OpenForServer(n.cfg, false, n.log)
 	}
 	if stranger && errors.Is(err, fs.ErrNotExist) {
 		return member // what else is missing comes with joining

@@ -89,27 +89,27 @@ func chosen(cfg config.Config, pin []byte) error {
 
 // settled has use open or check the token with the PIN of source. After a change that was interrupted it tries both, and leaves the right one in
 // its file alone.
-func settled(source config.PIN, log *slog.Logger, use func(pin []byte) error) error {
-	pin, err := source.Read()
+func settled(source config.PIN, log *slog.Logger, use func(stored) error) error {
+	current, err := read(source, userPIN)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; restore the file from your copy, because no other PIN opens the token. If it is lost, %s", err, rejoin.Advice)
 	}
 	if err != nil {
 		return err
 	}
-	defer clear(pin)
-	err = use(pin)
+	defer clear(current.pin)
+	err = use(current)
 	if source.File == "" {
 		return err
 	}
-	next, missing := config.PIN{File: Next(source.File)}.Read()
+	next, missing := read(config.PIN{File: Next(source.File)}, nextPIN)
 	if errors.Is(missing, fs.ErrNotExist) {
 		if errors.Is(err, hsm.ErrPIN) {
 			err = fmt.Errorf("%w: it was read from %s", err, source.File)
 		}
 		return err
 	}
-	defer clear(next)
+	defer clear(next.pin)
 	switch {
 	case err == nil:
 		keep(source.File, nil, log)
@@ -118,7 +118,7 @@ func settled(source config.PIN, log *slog.Logger, use func(pin []byte) error) er
 	case errors.Is(err, hsm.ErrPIN):
 		if err = use(next); err == nil {
 			log.Info("a change of the PIN had been interrupted; the token has the new one", "file", source.File)
-			keep(source.File, next, log)
+			keep(source.File, next.pin, log)
 		}
 	}
 	return err
@@ -146,29 +146,6 @@ type PINChanger interface {
 	ChangePIN(ctx context.Context, old, next []byte) error
 }
 
-// stopped is the token of a node that does not run. It is opened with the first PIN that it gets and that is right.
-type stopped struct {
-	cfg   config.Config
-	token Token
-}
-
-// ChangePIN implements PINChanger.
-func (s *stopped) ChangePIN(ctx context.Context, old, next []byte) (err error) {
-	if s.token == nil {
-		if s.token, err = open(s.cfg, old, slog.New(slog.DiscardHandler)); err != nil {
-			return err
-		}
-	}
-	return s.token.ChangePIN(ctx, old, next)
-}
-
-func (s *stopped) close() error {
-	if s.token == nil {
-		return nil
-	}
-	return s.token.Close()
-}
-
 // ChangePIN gives the token the PIN that choose returns, and writes it to the file that the configuration names, unless tokenOnly. running is the
 // node if it runs, else nil.
 func ChangePIN(ctx context.Context, cfg config.Config, running PINChanger, choose func() ([]byte, error), tokenOnly bool, log *slog.Logger) (err error) {
@@ -178,17 +155,23 @@ func ChangePIN(ctx context.Context, cfg config.Config, running PINChanger, choos
 	if err := ours(cfg.DataDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if running == nil {
-		s := &stopped{cfg: cfg}
-		defer func() { err = errors.Join(err, s.close()) }()
-		running = s
-	}
+	var opened Token // of a node that does not run
 	var old []byte
-	defer func() { clear(old) }()
-	err = settled(cfg.HSM.PIN, log, func(pin []byte) error {
+	defer func() {
+		if clear(old); opened != nil {
+			err = errors.Join(err, opened.Close())
+		}
+	}()
+	err = settled(cfg.HSM.PIN, log, func(s stored) (err error) {
 		clear(old)
-		old = bytes.Clone(pin)
-		return running.ChangePIN(ctx, pin, pin) // only checks it
+		old = bytes.Clone(s.pin)
+		if running != nil {
+			return running.ChangePIN(ctx, s.pin, s.pin) // only checks it
+		}
+		if opened, err = newOpener(cfg, slog.New(slog.DiscardHandler)).open(s); err == nil {
+			running = opened
+		}
+		return err
 	})
 	if err != nil {
 		return err

@@ -138,9 +138,11 @@ func TestAKeystoreSealedBySoftHSM(t *testing.T) {
 		sealingFails(t, token.CheckSealingDevice(cfg), words)
 	}
 	setting.Key = "gcm"
-	noError(t, token.CheckUnseals(cfg, cfg.HSM.Soft.SealedBy))
+	_, err = token.CheckUnseals(cfg, cfg.HSM.Soft.SealedBy)
+	noError(t, err)
 	setting.Key = "absent"
-	sealingFails(t, token.CheckUnseals(cfg, cfg.HSM.Soft.SealedBy), "found 0")
+	_, err = token.CheckUnseals(cfg, cfg.HSM.Soft.SealedBy)
+	sealingFails(t, err, "found 0")
 	setting.Token = "mistyped"
 	_, err = token.Look(cfg, false)
 	sealingFails(t, err, "has no initialised token")

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,9 +29,40 @@ type Token interface {
 	keyuse.Port
 }
 
+// opener is one opening of a node's token.
+type opener struct {
+	cfg     config.Config
+	log     *slog.Logger
+	id      string // tells this opening from others in the record of attempts
+	server  bool   // nobody attends it, and a supervisor repeats it after a failure
+	careful bool   // see pkcs11.Options
+}
+
+func newOpener(cfg config.Config, log *slog.Logger) opener {
+	return opener{cfg: cfg, log: log, id: rand.Text()}
+}
+
+// looking returns the opener of a diagnostic command.
+func looking(cfg config.Config) opener {
+	o := newOpener(cfg, slog.New(slog.DiscardHandler))
+	o.careful = true
+	return o
+}
+
 // Open opens the node's token. An error that is fs.ErrNotExist says that there is none, or no keys of a node on it.
 func Open(cfg config.Config, log *slog.Logger) (Token, error) {
-	return withPIN(cfg, log, func(pin []byte) (Token, error) { return open(cfg, pin, log) })
+	o := newOpener(cfg, log)
+	return o.withPIN(o.open)
+}
+
+// OpenForServer is Open for the server, or OpenOrCreate if it is joining. It logs in to a device only if the data directory can record
+// the attempt.
+func OpenForServer(cfg config.Config, joining bool, log *slog.Logger) (Token, error) {
+	o := newOpener(cfg, log)
+	if o.server = true; joining {
+		return o.withPIN(o.openOrCreate)
+	}
+	return o.withPIN(o.open)
 }
 
 // Look opens the node's token for a program that is not its server: a device's PIN is not tried where a wrong one was given before, and a device
@@ -47,17 +79,17 @@ func Look(cfg config.Config, thorough bool) (t Token, err error) {
 				"start the node or run: conclave hsm change-pin", ErrInterrupted, file, Next(file))
 		}
 	}
-	pin, err := cfg.HSM.PIN.Read()
+	s, err := read(cfg.HSM.PIN, userPIN)
 	if err != nil {
 		return nil, err
 	}
-	defer clear(pin)
-	if cfg.HSM.Type == config.SoftType {
-		t, err = openSoft(cfg, pin, true)
+	defer clear(s.pin)
+	if o := looking(cfg); cfg.HSM.Type == config.SoftType {
+		t, err = o.openSoft(s.pin)
 	} else {
-		opt := options(cfg, slog.New(slog.DiscardHandler))
-		opt.Careful, opt.Thorough = true, thorough
-		t, err = found(pkcs11.Open(opt, pin))
+		opt := o.options(s)
+		opt.Thorough = thorough
+		t, err = found(pkcs11.Open(opt, s.pin))
 	}
 	return gated(cfg, t, err)
 }
@@ -73,28 +105,31 @@ func passing(cfg config.Config) (Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return found(soft.Create(filepath.Join(dir, SoftFile), pin, softOptions(cfg, true)))
+	return found(soft.Create(filepath.Join(dir, SoftFile), pin, looking(cfg).softOptions(nil)))
 }
 
 // OpenOrCreate opens the node's token, or makes its keys if there are none: for a node that is about to found or to join a cluster. A PIN for a
 // new embedded token must not be easy to guess.
 func OpenOrCreate(cfg config.Config, log *slog.Logger) (Token, error) {
-	return withPIN(cfg, log, func(pin []byte) (Token, error) {
-		if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-			return nil, err
+	o := newOpener(cfg, log)
+	return o.withPIN(o.openOrCreate)
+}
+
+func (o opener) openOrCreate(s stored) (Token, error) {
+	if err := os.MkdirAll(o.cfg.DataDir, 0o700); err != nil {
+		return nil, err
+	}
+	t, err := o.open(s)
+	switch {
+	case errors.Is(err, pkcs11.ErrNoKeys):
+		return found(pkcs11.Create(o.options(s), s.pin))
+	case errors.Is(err, fs.ErrNotExist) && o.cfg.HSM.Type == config.SoftType:
+		if err := chosen(o.cfg, s.pin); err != nil {
+			return nil, fmt.Errorf("%w; if the file in hsm.pin.file does not exist, it is created with a random PIN", err)
 		}
-		t, err := open(cfg, pin, log)
-		switch {
-		case errors.Is(err, pkcs11.ErrNoKeys):
-			return found(pkcs11.Create(options(cfg, log), pin))
-		case errors.Is(err, fs.ErrNotExist) && cfg.HSM.Type == config.SoftType:
-			if err := chosen(cfg, pin); err != nil {
-				return nil, fmt.Errorf("%w; if the file in hsm.pin.file does not exist, it is created with a random PIN", err)
-			}
-			return found(soft.Create(softPath(cfg), pin, softOptions(cfg, false)))
-		}
-		return t, err
-	})
+		return found(soft.Create(softPath(o.cfg), s.pin, o.softOptions(nil)))
+	}
+	return t, err
 }
 
 // Initialize makes a token on the first free slot of the module (C_InitToken), with the label and the user PIN of the configuration, whose file is
@@ -113,30 +148,30 @@ func Initialize(cfg config.Config, soPIN []byte, log *slog.Logger) (madePIN bool
 		return made, err
 	}
 	defer clear(pin)
-	err = pkcs11.Initialize(options(cfg, log), soPIN, pin)
+	err = pkcs11.Initialize(newOpener(cfg, log).options(stored{role: officerPIN}), soPIN, pin)
 	if made && (errors.Is(err, hsm.ErrTokenExists) || errors.Is(err, hsm.ErrInput)) { // it opens nothing, and would count as a wrong try
 		return false, errors.Join(err, wholefile.Remove(cfg.HSM.PIN.File))
 	}
 	return made, err
 }
 
-func withPIN(cfg config.Config, log *slog.Logger, use func(pin []byte) (Token, error)) (t Token, err error) {
-	err = settled(cfg.HSM.PIN, log, func(pin []byte) (err error) {
-		t, err = use(pin)
+func (o opener) withPIN(use func(stored) (Token, error)) (t Token, err error) {
+	err = settled(o.cfg.HSM.PIN, o.log, func(s stored) (err error) {
+		t, err = use(s)
 		return err
 	})
-	return gated(cfg, t, err)
+	return gated(o.cfg, t, err)
 }
 
 func softPath(cfg config.Config) string { return filepath.Join(cfg.DataDir, SoftFile) }
 
-func open(cfg config.Config, pin []byte, log *slog.Logger) (Token, error) {
-	if cfg.HSM.Type == config.PKCS11Type {
-		return found(pkcs11.Open(options(cfg, log), pin))
+func (o opener) open(s stored) (Token, error) {
+	if o.cfg.HSM.Type == config.PKCS11Type {
+		return found(pkcs11.Open(o.options(s), s.pin))
 	}
-	t, err := openSoft(cfg, pin, false)
-	if err == nil && cfg.HSM.Soft.SealedBy.IsSet() && protection.Of(t.Info().Model) == protection.PINOnly {
-		log.Warn("hsm.soft.sealed_by is set, but the device does not seal the keystore yet; run: conclave hsm seal")
+	t, err := o.openSoft(s.pin)
+	if err == nil && o.cfg.HSM.Soft.SealedBy.IsSet() && protection.Of(t.Info().Model) == protection.PINOnly {
+		o.log.Warn("hsm.soft.sealed_by is set, but the device does not seal the keystore yet; run: conclave hsm seal")
 	}
 	return t, err
 }
@@ -157,11 +192,17 @@ func gated(cfg config.Config, t Token, err error) (Token, error) {
 	return fips.Gate(t), nil
 }
 
-func options(cfg config.Config, log *slog.Logger) pkcs11.Options {
-	p := cfg.HSM.PKCS11
-	return pkcs11.Options{
-		Module: p.Module, Label: p.Token, Serial: p.Serial, Environment: p.Environment, Sessions: p.Sessions, Logger: log,
+// options selects the device of hsm.pkcs11 for a login with s.
+func (o opener) options(s stored) pkcs11.Options {
+	p := o.cfg.HSM.PKCS11
+	opt := pkcs11.Options{
+		Module: p.Module, Label: p.Token, Serial: p.Serial, Environment: p.Environment, Sessions: p.Sessions, Logger: o.log,
+		Careful: o.careful,
 	}
+	if !s.typed {
+		opt.Attempts = attempts{opener: o, module: p.Module, role: s.role, file: s.file}
+	}
+	return opt
 }
 
 // SoftHSMModules is where distributions put SoftHSM 2's library.

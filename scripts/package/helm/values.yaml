@@ -18,6 +18,7 @@ joinSecret: "" # empty: NAME-join. It is needed only while a node joins
 # Settings of every node: conclave help settings. The chart sets its name, addresses, data directory and PIN.
 config:
   seal: peers
+  # hsm: {pin_retry: 1} # raise it to try a PIN once more that a PKCS #11 device has refused: conclave help pins
 
 # The datacenter of each pod, in order; nodes with the same word are lost together. This only tells Conclave: it does not place pods.
 datacenters: []

@@ -47,12 +47,18 @@ func (c *checkup) sealedKeystore(model string) Result {
 	if !settings.SealedBy.IsSet() {
 		return fail(protectionName, found+", but the configuration names no device, so the node cannot start", sealingAdvice)
 	}
-	err := c.checkUnseals(settings.SealedBy)
+	lockable, err := c.checkUnseals(settings.SealedBy)
+	switch {
+	case lockable && err == nil:
+		return warn(protectionName, found+"; "+token.LockableRoot, token.ResealAdvice)
+	case lockable:
+		return fail(protectionName, err.Error(), "if the node is running, do not stop it. While it runs, "+token.ResealAdvice)
+	}
 	if settings.PreviouslySealedBy.IsSet() {
 		if err == nil {
 			return warn(protectionName, found+"; the move to this device is complete", "remove hsm.soft.previously_sealed_by")
 		}
-		previous := c.checkUnseals(settings.PreviouslySealedBy)
+		_, previous := c.checkUnseals(settings.PreviouslySealedBy)
 		if previous == nil {
 			return warn(protectionName, found+"; a move to another device is not finished",
 				"run conclave hsm seal, then remove hsm.soft.previously_sealed_by")
@@ -69,12 +75,12 @@ func (c *checkup) sealedKeystore(model string) Result {
 	return fail(protectionName, err.Error(), sealingAdvice+"; if the node is still running, do not stop it")
 }
 
-func (c *checkup) checkUnseals(device config.SealingDevice) error {
-	err := token.CheckUnseals(c.cfg, device)
+func (c *checkup) checkUnseals(device config.SealingDevice) (lockable bool, err error) {
+	lockable, err = token.CheckUnseals(c.cfg, device)
 	if err != nil && device.PKCS11.PINFile != "" {
 		c.devicePINInDoubt = true
 	}
-	return err
+	return lockable, err
 }
 
 // hsm runs after keyProtection. It does not repeat a login that may have failed there, because devices count wrong PINs.

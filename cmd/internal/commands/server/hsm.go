@@ -149,8 +149,9 @@ func advised(cfg config.Config, file string, err error) error {
 	case errors.Is(err, pkcs11.ErrModule) && cfg.HSM.Type == config.PKCS11Type:
 		return fmt.Errorf("%w; if you cannot change that, %s", err, pkcs11.SealInstead)
 	case errors.Is(err, hsm.ErrPIN) && cfg.HSM.Type == config.PKCS11Type:
-		return fmt.Errorf("%w; put the token's user PIN where hsm.pin of %s says, and do not try others: devices lock themselves. After a wrong one this "+
-			"command tries none until somebody has logged in: conclave server does, with the right PIN, or the vendor's tool", err, file)
+		return fmt.Errorf("%w; put the token's user PIN where hsm.pin of %s says, and do not try others: devices lock themselves. "+
+			"While the device reports a wrong one, the probe tries none: log in first with conclave server, init or join, "+
+			"or with the vendor's tool", err, file)
 	case errors.Is(err, hsm.ErrPIN):
 		return fmt.Errorf("%w; put the token's PIN where hsm.pin of %s says", err, file)
 	case errors.Is(err, softfile.ErrInUse):
@@ -172,7 +173,7 @@ func probeCommand(env *cli.Env) *cobra.Command {
 			"or join a cluster, to unseal, and to rotate the master. The exit code is 1 if a node cannot run on the device.\n\n" +
 			"Nothing on the token is changed. You can run this before the node's first start, but a PKCS #11 token must be initialised " +
 			"(conclave hsm init). The embedded token can be opened only while the server is stopped. " +
-			"The PIN is tried once, and not at all if the device reports an earlier wrong one.",
+			"The PIN is tried once, and not at all if it was refused before, or if the device reports an earlier wrong one.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			cfg, err := config.Load(file)

@@ -11,6 +11,8 @@ hsm:
   type: pkcs11
   # The most key versions that stay unwrapped in the device. 0 or absent: 10000.
   cache_keys: 1000
+  # Raise it to try a PIN once more that the device has refused.
+  pin_retry: 0
   # The token, made with "conclave hsm init" or with the vendor's tool. "conclave init" (or joining) puts the node's keys on it.
   pkcs11:
     # The vendor's PKCS#11 module, as an absolute path.
