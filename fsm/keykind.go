@@ -108,7 +108,7 @@ var (
 	}
 	derivedUses     = []Action{OpEncrypt, OpDecrypt, OpDataKey, OpRewrap, OpExport}
 	derivedRemedies = []Remedy{
-		{"rewrap", "call Rewrap of Conclave's own API with each ciphertext, its version, its context and a reason: conclave help vault-api"},
+		{"rewrap", "call rewrap of Vault's API with each ciphertext, its context and the parameter reason: conclave help stolen-key"},
 	}
 	issuerUses     = []Action{OpIssue, OpIssueCA, OpSignStatus, OpVerify}
 	issuerCommands = []Action{"key.set-issuer", "key.set-template", "key.delete-template", "key.revoke-issued"}
@@ -185,7 +185,8 @@ var keyKinds = [...]KeyKind{
 		Described:  true, CreatedBy: "it is a wallet, and needs rules: run conclave wallet create first",
 		NoSuccessor: "it is a wallet, whose chain accepts no other algorithm",
 		Remedies: []Remedy{
-			{"rescue", "pay everything to its rescue address, with its approvers: conclave wallet sign KEY"},
+			{"rescue", "pay everything to its rescue address, with its approvers: conclave wallet sign KEY" +
+				"   # if its rules name none, add one first: conclave wallet set-rules KEY"},
 			{"reconcile", "conclave wallet history KEY"},
 		},
 	},
@@ -197,7 +198,7 @@ var keyKinds = [...]KeyKind{
 		NotRotated: "it is a KMIP object, which only its client replaces",
 		CreatedBy:  "it is a KMIP object, which only its client creates: remove it from the file",
 		Remedies: []Remedy{
-			{"admit", "conclave grant CLIENT key.exception KEY   # until its client has replaced it, if that must fetch it again"},
+			{"admit", "conclave grant CLIENT key.exception,key.resume KEY   # only if its client must fetch it to replace it"},
 			{"replace", "have its client create a new object, and encrypt its data again under that: conclave help kmip"},
 		},
 	},
@@ -207,8 +208,9 @@ var keyKinds = [...]KeyKind{
 		Rotation: RotatesByTime, ClassPeriods: true,
 		Described: true, CreatedBy: createdByTang, NoSuccessor: noTangSuccessor,
 		Remedies: []Remedy{
-			{"rebind", "clevis luks regen -d DEVICE -s SLOT   # for each disk, with its passphrase: the old binding no longer unlocks it"},
-			{"reencrypt", "cryptsetup reencrypt DEVICE   # if the attacker may have a copy of the disk's header"},
+			{"reencrypt", "cryptsetup reencrypt DEVICE --key-slot SLOT   # if the attacker may have a copy of the disk's header; " +
+				"name the slot of a passphrase, because all others are removed"},
+			{"rebind", "clevis luks regen -d DEVICE -s SLOT   # with a passphrase; after reencrypt, bind the disk instead: conclave help tang"},
 		},
 	},
 	{

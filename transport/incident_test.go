@@ -38,7 +38,8 @@ func TestAnIncidentIsAnalysedWithTheCallersRights(t *testing.T) {
 	for _, s := range full.GetSteps() {
 		steps = append(steps, s.GetStep()+": "+s.GetState())
 	}
-	if want := "suspend: to do, record: to do, rotate: to do, revoke: yours, publish: yours"; strings.Join(steps, ", ") != want {
+	const want = "suspend: to do, record: to do, rotate: to do, refuse: yours, revoke: yours, publish: yours"
+	if strings.Join(steps, ", ") != want {
 		t.Errorf("steps %q, want %s", steps, want)
 	}
 	kimCan := slices.ContainsFunc(full.GetCan(), func(h *vaultpb.Holder) bool { return h.GetWho() == "kim" })

@@ -167,7 +167,7 @@ func (ks *Keys) written(ctx context.Context, name fsm.KeyName, r fsm.Result) (fs
 // means it: suspended.
 func (ks *Keys) Rotate(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, activateAt time.Time, suspended bool) (fsm.Key, uint64, error) {
 	return ks.rotate(ctx, c, fsm.ActionOf(fsm.RotateKey{}), name, func(s *fsm.State, k fsm.Key) (fsm.Result, error) {
-		if k.PublicOnly { // the state machine would say so, after the HSM made a key for nothing
+		if k.Kind().Rotation == fsm.RotatesByHolder { // the state machine would say so, after the HSM made a key for nothing
 			return fsm.Result{}, fmt.Errorf("%w: key %s has only a public key here, so its holder rotates it: store their next public key "+
 				"(conclave key rotate %s --public-file FILE)",
 				control.ErrInvalid, name, name)

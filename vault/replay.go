@@ -169,8 +169,11 @@ func (use Use) replay(now, then *fsm.State, through func(*fsm.Grant)) (UseKind, 
 	if use.Count != 0 && use.KeyID == "" { // a summary of many keys: see withHoles
 		return kind, false
 	}
-	if use.Kind != usage.KindUse || use.Outcome != usage.Done && use.Outcome != usage.NotVerified || !kind.Action.Deed().Grantable() {
+	if use.Kind != usage.KindUse || use.Outcome != usage.Done && use.Outcome != usage.NotVerified {
 		return kind, false
+	}
+	if !kind.Action.Deed().Grantable() { // no change of grants refuses it, but a node serves Tang for the client at this address
+		return kind, then == nil && kind.Action.ServesTang()
 	}
 	past := access.Past{
 		Call: policy.Call{From: kind.From, At: fsm.TimeOf(use.Time)}, Who: kind.Who, Action: kind.Action, Key: kind.Key, Factor: strings.Contains(use.Factors, policy.FactorSecond),

@@ -204,3 +204,14 @@ func TestANodeWithoutALeaseUnlocksNothing(t *testing.T) {
 	f.unlock("db1", exchange, crypto.SHA256, 503)
 	f.cluster.Up("n2")
 }
+
+// An officer who finds no use concludes that the disk was never opened.
+func TestAnIncidentShowsTheUnlocks(t *testing.T) {
+	f := start(t)
+	_, exchange := f.advertisement("db1/adv")
+	f.unlock("db1", exchange, crypto.SHA256, 200)
+	uses := must(f.admin.AnalyseIncident(t.Context(), &vaultpb.AnalyseIncidentRequest{Key: "tang/db1"})).GetUses()
+	if len(uses) != 1 || uses[0].GetAction() != "key.tang-recover" || uses[0].GetAddress() != "127.0.0.1" {
+		t.Errorf("the uses: %v", uses)
+	}
+}

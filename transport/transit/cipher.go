@@ -112,11 +112,11 @@ func sealed(version uint32, ciphertext []byte) result {
 }
 
 func (r *request) decrypt(ctx context.Context) (any, error) {
-	key := r.key()
+	key, reason := r.key(), r.reason()
 	return operation[*vaultpb.DecryptRequest, *vaultpb.DecryptReply]{
 		failed: http.StatusBadRequest, call: r.crypto.Decrypt, decoded: true,
 		ask: func(p *params) *vaultpb.DecryptRequest {
-			req := &vaultpb.DecryptRequest{Name: key}
+			req := &vaultpb.DecryptRequest{Name: key, Reason: reason}
 			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
 			req.Context, req.Bare = p.binding()
 			return req
@@ -131,6 +131,9 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 	}.each(ctx, r)
 }
 
+// reason is Conclave's own parameter, which a compromised version needs. The usage log keeps it longer than the request's body lives.
+func (r *request) reason() string { return strings.Clone(r.text("reason")) }
+
 // cameOver reports whether Vault may have encrypted with a version. It ignores the context of a key that is not derived.
 func (r *request) cameOver(ctx context.Context, version uint32) bool {
 	k, _ := r.getKey(ctx) // else the first answer stands
@@ -140,11 +143,11 @@ func (r *request) cameOver(ctx context.Context, version uint32) bool {
 }
 
 func (r *request) rewrap(ctx context.Context) (any, error) {
-	key, version := r.key(), r.number("key_version")
+	key, version, reason := r.key(), r.number("key_version"), r.reason()
 	return operation[*vaultpb.RewrapRequest, *vaultpb.RewrapReply]{
 		failed: http.StatusOK, call: r.crypto.Rewrap,
 		ask: func(p *params) *vaultpb.RewrapRequest {
-			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version)}
+			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version), Reason: reason}
 			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
 			req.Context, req.Bare = p.binding()
 			return req

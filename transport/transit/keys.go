@@ -27,6 +27,9 @@ const (
 	firstVersionLabel = "transit-min-encryption-version-1"
 )
 
+// DerivedLabel, with the value true, makes a context mandatory for an ordinary key.
+const DerivedLabel = derivedLabel
+
 // retired is the reason for which min_decryption_version suspends versions. It resumes no others.
 const retired = "min_decryption_version"
 

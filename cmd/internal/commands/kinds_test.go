@@ -58,7 +58,7 @@ func (w kindsCluster) createAll() {
 	const aes, p256 = "aes-256-gcm", "ecdsa-p256"
 	ctx, networks := w.Context(), []string{"10.0.0.0/8"}
 	for _, q := range []*vaultpb.CreateKeyRequest{
-		{Name: "k/ordinary", Algorithm: p256},
+		{Name: "k/plain", Algorithm: p256},
 		{Name: "k/derived", Algorithm: aes, Derived: true},
 		{Name: "k/convergent", Algorithm: aes, Derived: true, Convergent: true},
 		{Name: "k/x509", Algorithm: p256, Issues: "x509"},
@@ -212,13 +212,15 @@ func (w kindsCluster) describes(is *fsm.KeyKind, name string, target kindsCluste
 	if out, ok := w.run(file, "apply -f - --dry-run -o json"); !ok || strings.Contains(out, `"action":"update"`) {
 		w.Errorf("the export does not describe the key as it is: %s", out)
 	}
-	out, ok := target.run(file, "apply -f - --yes")
+	out, ok := target.run(file, "apply -f - --yes -o json")
 	reply, err := target.api.GetKey(w.Context(), &vaultpb.GetKeyRequest{Name: name})
 	switch {
 	case ok != is.Applied || (err == nil) != is.Applied:
 		w.Errorf("apply: %s", out)
 	case ok && reply.GetKey().GetKind() != is.Name:
 		w.Errorf("apply created a key of the kind %s", reply.GetKey().GetKind())
+	case ok && strings.Contains(out, is.Name+`\"`) == (is.Name == "ordinary"):
+		w.Errorf("the plan must show every kind but the ordinary one: %s", out)
 	case !ok && !strings.Contains(out, is.CreatedBy):
 		w.Errorf("apply does not say how to create the key: %s", out)
 	}
@@ -229,6 +231,10 @@ func (w kindsCluster) describes(is *fsm.KeyKind, name string, target kindsCluste
 }
 
 func (w kindsCluster) rotates(is *fsm.KeyKind, name string) {
+	file := "keys: [{name: " + name + ", algorithm: " + w.key(name).GetAlgorithm() + ", rotate_every: 30d}]"
+	if out, ok := w.run(file, "apply -f - --dry-run"); ok != (is.Rotation == fsm.RotatesByTime) {
+		w.Errorf("the plan for a rotation period: %s", out)
+	}
 	if out, ok := w.run("", "key update "+name+" --rotate-every 30d"); ok != (is.Rotation == fsm.RotatesByTime) {
 		w.Errorf("a rotation period: %s", out)
 	}
@@ -291,7 +297,7 @@ func TestKindsFromOtherReleases(t *testing.T) {
 		}
 	}
 	naming("later")
-	if out := w.do("export -o yaml"); strings.Contains(out, "k/ordinary") {
+	if out := w.do("export -o yaml"); strings.Contains(out, "k/plain") {
 		t.Errorf("keys of an unknown kind are described as if they were ordinary: %s", out)
 	}
 	if out, ok := w.run("", "key list --kind walet"); ok || !strings.Contains(out, "kmip-object") {

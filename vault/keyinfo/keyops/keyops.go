@@ -45,6 +45,9 @@ func Of(algorithm string, kind *fsm.KeyKind) (s Set) {
 			s.All = append(s.All, op)
 		}
 	}
+	if len(s.All) > 0 && !s.Has(s.Main) { // the private key is elsewhere
+		s.Main = s.All[0].Granted()
+	}
 	return s
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -186,6 +187,8 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 	switch {
 	case kind.Of(err) == kind.NotFound && !want.kind().Applied:
 		return conflict(cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
+	case kind.Of(err) == kind.NotFound && want.Imported && want.kind().Marks.Derivation != fsm.DerivationNone:
+		return conflict("it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
 	case kind.Of(err) == kind.NotFound && want.Imported:
 		return conflict("it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
@@ -202,10 +205,17 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return conflict("it was not made to issue " + want.Issues + ", and that cannot change: give the new key another name")
 	case want.Kind != "" && want.Kind != have.kind().Name:
 		return conflict("it is " + have.kind().Noun + ", and its kind cannot change to " + want.Kind + ": give the new key another name")
+	case differs(have.RotateEvery, want.RotateEvery) && have.kind().Rotation != fsm.RotatesByTime:
+		return conflict("it cannot have rotate_every: " + have.kind().WhyNotRotated())
+	case differs(have.RotateEvery, want.RotateEvery) && reply.GetKey().GetNoRotation():
+		return conflict("it cannot have rotate_every: it was imported without allow_rotation")
 	case differs(have.Exportable, want.Exportable) && *want.Exportable:
 		return conflict("it is not exportable, and that cannot change: give the new key another name")
 	default:
 		s.Action, s.have = "update", &have
+		if want.Labels != nil && have.Labels[transit.DerivedLabel] == "true" && want.Labels[transit.DerivedLabel] != "true" {
+			a.env.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
+		}
 		if doubts := want.doubts(reply.GetKey()); doubts != "" {
 			if who, err := ca.StrangerBehind(ctx, a.client, reply.GetKey()); err != nil {
 				return err
@@ -264,6 +274,9 @@ func (s *step) compare(have keySpec) {
 	want, edit := s.want, &vaultpb.UpdateKeyRequest{}
 	s.edit = edit
 	changed(s, "algorithm", false, &have.Algorithm, &want.Algorithm)
+	if s.have == nil {
+		changed(s, "kind", false, &have.kind().Name, &want.kind().Name) // nothing for an ordinary key
+	}
 	changed(s, "class", true, have.Class, want.Class)
 	if want.Labels != nil {
 		edit.SetLabels, edit.RemoveLabels = labelChanges(have.Labels, want.Labels)

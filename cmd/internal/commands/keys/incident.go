@@ -192,6 +192,9 @@ func (in *response) yours(ctx context.Context) {
 	}
 	ca.WarnOf(in.env, rest.Warnings)
 	for _, s := range rest.Steps {
+		if in.refuse && s.GetStep() == "refuse" { // the step record does it
+			continue
+		}
 		in.steps = append(in.steps, cli.Object{{Name: "step", Value: s.GetStep()}, {Name: "state", Value: s.GetState()}, {Name: "command", Value: s.GetCommand()}})
 	}
 }

@@ -221,7 +221,7 @@ func verifyMacCommand(e *cli.Env) *cobra.Command {
 
 func strictFlag(c *cobra.Command, strict *bool) {
 	c.Flags().BoolVar(strict, "strict", false,
-		"fail with exit code 8, instead of warning, if the version is suspended, compromised or otherwise in doubt; use it in scripts")
+		"turn a warning, such as that the version is suspended or compromised, into exit code 8; use it in scripts")
 }
 
 func contextFlag(c *cobra.Command, context *[]string) {
