@@ -84,6 +84,7 @@ const (
 	ReadApprovals    Action = "approval.list"
 	ReadRequests     Action = "request.list"
 	ReadProvider     Action = "authority.get-provider"
+	ReadMisuse       Action = "key.alerts"
 )
 
 // Deed is a row of the table of actions: everything that is true of one.
@@ -145,6 +146,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"node.reserve-use", "reserve uses of a key for a node, within the usage limit", Members, Reported | Foreseen, "", 0, 61, ReserveUse{}},
 	{"node.return-use", "return a node's unused reservation", Members, Reported, "", 0, 62, ReturnUse{}},
 	{"node.record-use", "record how often a node used keys", Members, Reported, "", 0, 63, RecordUse{}},
+	{"node.report", "record attempts that raise an alert", Members, Reported | Level3, "", 0, 240, ReportMisuse{}},
 	{"node.lapse-use", "release the reservations of a dead node", Leaders, Restricts | Reported, "", 0, 64, LapseUse{}},
 	{"node.take-grace", "give a node an offline decryption lease, as far as classes allow it",
 		Members, Reported | Foreseen, "", 0, 110, TakeGrace{}},
@@ -286,6 +288,9 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 		Administrators, Restricts | Officers | Level2, "", 0, 218, DestroyObject{}},
 	{ActionRestoreObject, "bring back a KMIP object that a client has destroyed",
 		Administrators, Officers | Level2, "cancel-destroy", 0, 219, RestoreObject{}},
+	{ReadMisuse, "see the events of misuse of a key, and whether it is a decoy", Overseers, Level3, "", 0, 0, nil},
+	{"key.acknowledge", "acknowledge an event of misuse", Administrators, Officers | Level3, "", 0, 241, AcknowledgeMisuse{}},
+	{"key.set-alert", "mark a key as a decoy, or remove the mark", Administrators, Officers | Level3, "", 0, 242, SetDecoy{}},
 	{"key.due", "run the scheduled action of a key, a token or a ceremony", Leaders, Restricts | Reported, "", 0, 35, ExecuteDue{}},
 	{"key.erased", "record that a node has erased a destroyed version", Members, Reported, "", 0, 36, RecordErasure{}},
 	{"key.hold", "record that a key, or its destruction, is held for an administrator because the cluster lost its latest entries",

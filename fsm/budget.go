@@ -168,6 +168,8 @@ type UsedBlock struct {
 	Version Version `cbor:"2,keyasint,omitempty"`
 	Opened  uint64  `cbor:"3,keyasint,omitempty"` // 0: what was encrypted on credit, before the first block was there
 	Used    Amount  `cbor:"4,keyasint,omitzero"`
+	// By is as in ReserveUse.
+	By Actor `cbor:"5,keyasint,omitempty" level:"3"`
 }
 
 // UsedVersion names a version of a key.

@@ -28,6 +28,7 @@
 //	issuers                issuer, issued
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends,
 //	                       allowances, amount
+//	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, words
 //	nodes                  nodes, capability, serving, authority, restart, view

@@ -22,6 +22,8 @@ type ReserveUse struct {
 	// Waiting is what all operations that wait need together.
 	Waiting Amount `cbor:"10,keyasint,omitzero"`
 	Want    Amount `cbor:"11,keyasint,omitzero"` // how much the node would like to have in hand
+	// By is the latest caller who used the key on the node: see noteSpent.
+	By Actor `cbor:"12,keyasint,omitempty" level:"3"`
 }
 
 func (c ReserveUse) by(s *State, from NodeID) bool { return c.Node == from && s.usesKeys(from) }
@@ -45,6 +47,7 @@ func (c ReserveUse) apply(x *execution) error {
 	if x.state.Ledger().allowances(k, &u, c.Version)[0].limit.None() {
 		return nil // the node has not heard of it yet, and asks no more when it has
 	}
+	before := u
 	a, done := c.settle(x, u.account(c.Version), n, k)
 	u = x.state.Ledger().charged(k, u, c.Version, a)
 	if !done {
@@ -55,6 +58,7 @@ func (c ReserveUse) apply(x *execution) error {
 	}
 	x.beginLedger()
 	u.put(x.state, k.ID)
+	x.noteSpent(k, before, u, c.By)
 	return nil
 }
 

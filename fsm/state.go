@@ -73,6 +73,9 @@ type State struct {
 
 	mounts sorted[string, *Mount]
 
+	misuses sorted[string, *Misuse]
+	decoys  sorted[KeyName, *decoy]
+
 	rosters    []Roster   // ascending
 	master     *Master    // nil before genesis
 	ceremonies []Ceremony // in the order they began, at most MaxCeremonies
@@ -120,6 +123,8 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(57, func(s *State) *sorted[string, *Allowance] { return &s.allowances }, (*Allowance).id, (*restoration).restoreAllowance),
 		table(32, func(s *State) *sorted[string, *Taint] { return &s.lostTaints }, func(t *Taint) string { return string(t.Hash) }, nil),
 		table(45, func(s *State) *sorted[string, *Mount] { return &s.mounts }, func(m *Mount) string { return m.Folder }, nil),
+		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).Slot, nil),
+		table(65, func(s *State) *sorted[KeyName, *decoy] { return &s.decoys }, func(d *decoy) KeyName { return d.Key }, nil),
 	}
 	numbers := map[byte]bool{}
 	for _, k := range kinds {

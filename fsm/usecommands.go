@@ -201,7 +201,9 @@ func (b UsedBlock) giveBack(x *execution, n *Node) {
 	default:
 		return
 	}
-	x.state.Ledger().charged(k, u, b.Version, a).put(x.state, k.ID)
+	after := x.state.Ledger().charged(k, u, b.Version, a)
+	after.put(x.state, k.ID)
+	x.noteSpent(k, u, after, b.By)
 }
 
 // RecordUse says that the node has used these versions lately.

@@ -105,6 +105,7 @@ func (c SignTransfer) sign(x *execution) error {
 		d.signing.Approval = &approvedTerms{FeeCeiling: d.terms.FeeCeiling, Wallet: d.approval != ""}
 	}
 
+	d.noteLimits(x)
 	next := d.after()
 	if len(d.before.Signings) == 0 {
 		next.Index = x.index

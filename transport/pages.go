@@ -13,8 +13,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/console"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/rest"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
 // pages answers what belongs to no protocol: how this node is doing, and where everything else is.
@@ -84,7 +86,13 @@ func (s *Server) scrape(r *http.Request) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	families, err := s.cfg.Metrics.Gather() // inside the pipeline, which logs an error and hides its text
+	events := prometheus.NewRegistry() // they differ by caller
+	events.MustRegister(metrics.Gauges(func(p metrics.Scrape) {
+		critical, warning := s.cfg.Vault.Misuse.Tallies(who)
+		p.Events(alert.Critical, critical.Open, critical.Raised.Time())
+		p.Events(alert.Warning, warning.Open, warning.Raised.Time())
+	}))
+	families, err := prometheus.Gatherers{s.cfg.Metrics, events}.Gather() // inside the pipeline, which logs an error and hides its text
 	gathered := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return families, nil })
 	return promhttp.HandlerFor(gathered, promhttp.HandlerOpts{DisableCompression: true}), err
 }

@@ -342,8 +342,16 @@ func (cr *Crypto) inspectPublic(ctx context.Context, req guard.Request) (guard.S
 
 // eachVersion tries the asked version, or all of them from the newest. "Does not verify" is a negative answer too: it is
 // given after catching up, because a version made a moment ago may not be here yet.
-func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify verifier) (Output, bool, error) {
-	out, ok, err := cr.tryVersions(req, verify)
+func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify verifier) (out Output, ok bool, err error) {
+	defer func() {
+		if ok { // the versions that were skipped are not the one that the caller meant
+			policy.ForgetKey(ctx)
+		}
+		if ok && out.Warning != "" && req.Op == fsm.OpVerify { // only this use of an ended version needs no exception
+			policy.NoteKey(ctx, out.Key, out.Version)
+		}
+	}()
+	out, ok, err = cr.tryVersions(req, verify)
 	if ok || err != nil {
 		return out, ok, err
 	}

@@ -17,6 +17,7 @@
 //	AWS       vault/identity/awscreds  the secrets by which SigV4 signatures are checked
 //	Objects   vault/objects            the secrets of KMIP clients
 //	Tang      vault/tang               key uses for Clevis
+//	Misuse    vault/health/misuse      attempts that raise an alert, and decoys
 //	Keys      keys.go, keyorder.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets
 //	Classes   classes.go

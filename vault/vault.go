@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/identity/awscreds"
@@ -137,6 +138,7 @@ type Vault struct {
 	Uses         *Uses
 	Backups      *Backups
 	Minutes      *Minutes
+	Misuse       *misuse.Monitor
 
 	Authority *Authority
 
@@ -217,6 +219,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Issuers = issuer.New(v.Control, g)
 	v.Wallets = wallet.New(v.Control, g)
 	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
+	v.Misuse = misuse.New(v.Control)
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
@@ -240,6 +243,7 @@ func (v *Vault) Run(ctx context.Context) error {
 	defer v.Control.Replica.Stop() // whoever waits for a state of this node waits in vain from here on
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return v.Control.Run(ctx, v.react) })
+	g.Go(func() error { return v.Misuse.Run(ctx) })
 	for _, run := range []func(context.Context) error{v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.anchors.run} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -140,6 +140,11 @@ func alertPage(p *page) {
 			}
 		}
 	}
+	p.heading("Events of misuse")
+	p.table("name", "severity", "what happened", "why it matters")
+	for _, r := range alert.EventRules {
+		p.row(code(string(r.Kind)), r.Severity(), r.What, r.Why)
+	}
 }
 
 func exitPage(p *page) {

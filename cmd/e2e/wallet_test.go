@@ -29,6 +29,8 @@ func TestHotWallet(t *testing.T) {
 
 	p.sees(b, "wallet sign", `no limit allows USDC to 0x6666`)
 	p.sees(b, "sign", `the key is a wallet`)
+	p.awaitEvent("wallet-refused")
+	p.sees(b, "alerts", `payouts tried key.sign\S* with key treasury/hot`, `next: conclave key suspend treasury/hot`)
 	eventually(t, 30*time.Second, "the usage logs have the refusal", func() error {
 		return admin.run(t, "usage", "list", "--key", "treasury/hot", "-o", "json").has("no limit allows USDC")
 	})
@@ -48,4 +50,5 @@ func TestHotWallet(t *testing.T) {
 	p.sees(b, "wallet sign", `this rescues its funds`)
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "key destroy", `confirms that it is empty`)
+	p.hasNoEvent()
 }

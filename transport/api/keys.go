@@ -54,6 +54,7 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 		if err != nil {
 			return nil, err
 		}
+		reply.Key.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
 		for _, v := range k.Versions {
 			if v.StolenTwin(s.vault.Control.State()) {
 				reply.StolenTwins = append(reply.StolenTwins, uint32(v.Version))
@@ -74,6 +75,7 @@ func (s keysServer) ListKeys(ctx context.Context, r *vaultpb.ListKeysRequest) (*
 		size := 0
 		for i, k := range p.Keys {
 			pb := s.keyWithUses(k)
+			pb.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
 			if size += proto.Size(pb); size > pipeline.MaxReply/2 && i > 0 { // keys with many labels and versions: the rest is on the next page
 				reply.NextPageToken = p.After(i - 1)
 				break
@@ -106,9 +108,13 @@ func (s keysServer) RotateKey(ctx context.Context, r *vaultpb.RotateKeyRequest) 
 // UpdateKey implements vaultpb.KeysServer.
 func (s keysServer) UpdateKey(ctx context.Context, r *vaultpb.UpdateKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
+		if r.Decoy != nil {
+			return s.setDecoy(ctx, c, r)
+		}
 		k, still, index, err := s.vault.Keys.Update(ctx, c, fsm.RequestID(r.GetRequestId()), updateFromPB(r))
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {
+			reply.Key.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
 			reply.StillAdmitted = each(still, func(a vault.Admitted) *vaultpb.StillAdmitted {
 				return &vaultpb.StillAdmitted{User: a.User, Through: a.Through, Some: a.Some}
 			})

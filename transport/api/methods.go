@@ -64,6 +64,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Objects_RestoreObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Cluster_AcknowledgeAlert_FullMethodName:  {Cost: pipeline.Heavy},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},
 	vaultpb.Cluster_CreateJoinToken_FullMethodName:   {Cost: pipeline.Heavy},
 	vaultpb.Cluster_IssueCertificate_FullMethodName:  {Cost: pipeline.Heavy},

@@ -251,6 +251,11 @@ func (c *Client) Status(ctx context.Context, in *vaultpb.StatusRequest, opts ...
 	return invoke[vaultpb.StatusReply](ctx, c, vaultpb.Cluster_Status_FullMethodName, in, opts)
 }
 
+// AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
+func (c *Client) AcknowledgeAlert(ctx context.Context, in *vaultpb.AcknowledgeAlertRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Cluster_AcknowledgeAlert_FullMethodName, in, opts)
+}
+
 // ListNodes lists the nodes of the cluster.
 func (c *Client) ListNodes(ctx context.Context, in *vaultpb.ListNodesRequest, opts ...grpc.CallOption) (*vaultpb.ListNodesReply, error) {
 	return invoke[vaultpb.ListNodesReply](ctx, c, vaultpb.Cluster_ListNodes_FullMethodName, in, opts)

@@ -108,6 +108,8 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 
 		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,
+
+		"POST acknowledge": acknowledge,
 	} {
 		c.handle(pattern, show)
 	}

@@ -73,10 +73,11 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	c.asked = policy.Asked{}
 	c.refused.Store(false)
 	reply, err := b.charged(message, b.cost(item, message, batchedCost))
-	if err != nil {
+	r := request{method: method, subject: subject, visitor: c.visitor}
+	if d.observeMisuse(c, &r, err); err != nil {
 		b.owed += callCost // a refusal asks the leader
 		err = d.explain(err)
-		d.conclude(c, &request{method: method, subject: subject, visitor: c.visitor}, err)
+		d.conclude(c, &r, err)
 		d.observer.calls.Count(method, string(c.asked.Action()), kind.Of(err), 0)
 		return vaultpb.FailedItem(item.GetId(), err), err
 	}

@@ -10,11 +10,11 @@ import (
 // HolderOf is Caller for a login, whose API token is part of the request's message. The token is checked as one in a header would be,
 // against the address and the client key of the call's connection.
 func HolderOf(ctx context.Context, token string, plane *control.Plane) (policy.Principal, error) {
-	connection := nobody
-	if c, ok := ctx.Value(callKey{}).(*call); ok {
-		connection = c.visitor
+	c, ok := ctx.Value(callKey{}).(*call)
+	if !ok {
+		c = &call{visitor: nobody}
 	}
-	v := connection.bearer([]string{"Bearer " + token}, plane.State())
-	v.settle(ctx, plane.Current)
-	return v.principal()
+	c.holder = c.visitor.bearer([]string{"Bearer " + token}, plane.State())
+	c.holder.settle(ctx, plane.Current)
+	return c.holder.principal()
 }

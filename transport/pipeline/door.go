@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -38,7 +39,9 @@ type door struct {
 	denials     *refusal.Log
 	record      *usage.Log // of refusals and reads
 	observer    observer
-	refused     atomic.Uint64 // see Pipeline.Refused
+	misuse      *misuse.Monitor
+	state       func() *fsm.State // this node's
+	refused     atomic.Uint64     // see Pipeline.Refused
 }
 
 // What a call may carry beside its message: gRPC calls it metadata, HTTP headers. The SDK has the same constants; the proto file documents them.
@@ -55,6 +58,7 @@ const (
 type request struct {
 	method    string
 	subject   string   // name of the key, class or client that it is about, if it says one; nothing else of a message goes to the log
+	message   any      // as gRPC hands it over; nil if there is none yet
 	visitor   *visitor // who calls: of the connection, unless the request itself proves somebody, by a token or a login
 	requestID []string // values of requestIDKey
 	minIndex  []string // values of minIndexKey
@@ -72,6 +76,7 @@ type call struct {
 	asked   policy.Asked
 	batch   *guard.Batch      // nil: each use is decided by itself
 	who     *policy.Principal // of a batch, which looks at the credential only now and then; else nil
+	holder  *visitor          // of the token in a login's message; else nil
 	// For gRPC's writer:
 	released []guard.Released
 	reply    any // if something was released
@@ -120,29 +125,37 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 		}
 		d.conclude(c, &r, err)
 	}()
+	err = d.attend(c, &r, do)
+	d.observeMisuse(c, &r, err)
+	return d.explain(err)
+}
+
+// attend settles who calls and what they demand, and then calls do. The error is not explained yet.
+func (d *door) attend(c *call, r *request, do func(context.Context) error) error {
+	ctx := c.Context
 	id, err := r.name()
 	if err != nil {
-		return d.explain(err)
+		return err
 	}
 	if warrant.LooksLikeToken(r.subject) { // a refusal would put it into the logs
-		return d.explain(fmt.Errorf("%w: an API token was given in place of a name", control.ErrInvalid))
+		return fmt.Errorf("%w: an API token was given in place of a name", control.ErrInvalid)
 	}
 	if r.outer == nil {
 		if err := d.settle(ctx, r.visitor); err != nil {
-			return d.explain(err)
+			return err
 		}
 	}
 	c.use = usage.Call{Door: r.visitor.door, Address: r.visitor.address, RequestID: id, Refused: &c.refused}
 	if o := r.visitor.origin; o != nil {
 		c.use.RequestID, c.use.Note = o.RequestID, o.Note
 	}
-	if err = d.caughtUp(c, &r); err == nil {
+	if err = d.caughtUp(c, r); err == nil {
 		err = do(c)
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil { // something inside was stopped: this node is shutting down
 		err = control.ErrUnavailable
 	}
-	return d.explain(err)
+	return err
 }
 
 // settle completes what is known of a credential that this node's state could not place.

@@ -47,6 +47,7 @@ var outcomes = map[string]struct {
 }{
 	"policy.ErrUnauthenticated": {policy.ErrUnauthenticated, outcome{kind.Unauthenticated, codes.Unauthenticated, 4}},
 	"policy.ErrDenied":          {policy.ErrDenied, outcome{kind.Denied, codes.PermissionDenied, 4}},
+	"policy.ErrRevoked":         {policy.ErrRevoked, outcome{kind.Unauthenticated, codes.Unauthenticated, 4}},
 	"policy.ErrNotUser":         {policy.ErrNotUser, outcome{kind.Denied, codes.PermissionDenied, 4}},
 	"policy.ErrRole":            {policy.ErrRole, outcome{kind.Denied, codes.PermissionDenied, 4}},
 	"policy.ErrReconnect":       {policy.ErrReconnect, outcome{kind.Unavailable, codes.Unavailable, 6}},

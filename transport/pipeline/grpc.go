@@ -31,7 +31,9 @@ func (s *Pipeline) unaryInterceptors() grpc.ServerOption {
 
 // unary puts a gRPC call through the door. An error of package kind is a status with an ErrorInfo to gRPC.
 func (s *Pipeline) unary(ctx context.Context, message any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
-	err = s.door.answer(ctx, received(ctx, info.FullMethod, subjectOf(message)), func(ctx context.Context) (err error) {
+	r := received(ctx, info.FullMethod, subjectOf(message))
+	r.message = message
+	err = s.door.answer(ctx, r, func(ctx context.Context) (err error) {
 		asked, _ := message.(proto.Message)
 		m := s.door.methods[info.FullMethod]
 		if !inProcess(ctx) { // else its protocol counts it

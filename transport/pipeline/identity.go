@@ -40,6 +40,7 @@ type visitor struct {
 	secret  *[32]byte         // hash of the API token that the request carried; such a visitor is that request's alone
 	unbound []byte            // DER of the certificate, if it is a migrated one that had no recorded key when the connection was made
 	origin  *Origin           // of a request that passed RunAs; such a visitor is that request's alone
+	revoked bool              // serial is that of a revoked AWS credential, whose signature nobody can check
 	conn    *apiConn
 	exit    *exit // of the connection
 }

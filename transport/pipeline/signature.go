@@ -74,6 +74,7 @@ func (s *Pipeline) verifySettled(ctx context.Context, v *visitor, sig *Signature
 	}
 	v.serial = c.Serial
 	if c.RevokedAt != 0 { // its secret is not opened again
+		v.revoked = true
 		return fmt.Errorf("%w: it was revoked at index %d", policy.ErrUnauthenticated, c.RevokedAt)
 	}
 	secret, err := s.cfg.Vault.AWS.Open(ctx, c)

@@ -2495,6 +2495,7 @@ type UpdateKeyRequest struct {
 	NeverExportable   bool                   `protobuf:"varint,15,opt,name=never_exportable,json=neverExportable,proto3" json:"never_exportable,omitempty"` // permanently forbids exporting the key
 	RotateEvery       *durationpb.Duration   `protobuf:"bytes,16,opt,name=rotate_every,json=rotateEvery,proto3" json:"rotate_every,omitempty"`              // see CreateKeyRequest; absent: unchanged; zero: the class decides
 	Primary           uint32                 `protobuf:"varint,17,opt,name=primary,proto3" json:"primary,omitempty"`                                        // makes this active version the primary one, which is used when a request names no version; 0: unchanged
+	Decoy             *bool                  `protobuf:"varint,30,opt,name=decoy,proto3,oneof" json:"decoy,omitempty"`                                      // marks the key as a decoy, or removes the mark; it cannot be combined with another change
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2646,6 +2647,13 @@ func (x *UpdateKeyRequest) GetPrimary() uint32 {
 		return x.Primary
 	}
 	return 0
+}
+
+func (x *UpdateKeyRequest) GetDecoy() bool {
+	if x != nil && x.Decoy != nil {
+		return *x.Decoy
+	}
+	return false
 }
 
 type SetKeyClassRequest struct {
@@ -3298,6 +3306,7 @@ type Key struct {
 	// What the key is, which decides what it can be used for: ordinary, public, derived, convergent, x509-ca, ssh-ca, jwt-issuer, wallet,
 	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed, or the node runs release 0.3 or earlier.
 	Kind          string `protobuf:"bytes,91,opt,name=kind,proto3" json:"kind,omitempty"`
+	Decoy         bool   `protobuf:"varint,95,opt,name=decoy,proto3" json:"decoy,omitempty"` // touching the key raises an alert; set only by GetKey, ListKeys and UpdateKey, for callers with key.alerts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3554,6 +3563,13 @@ func (x *Key) GetKind() string {
 		return x.Kind
 	}
 	return ""
+}
+
+func (x *Key) GetDecoy() bool {
+	if x != nil {
+		return x.Decoy
+	}
+	return false
 }
 
 type KeyVersion struct {
@@ -8455,7 +8471,7 @@ func (x *StatusReply) GetRevocationWaitLow() *durationpb.Duration {
 	return nil
 }
 
-// Alert is a condition that needs attention. It never names a key or a person.
+// Alert is a condition that needs attention, or an event of misuse. Only an event names a key or a person.
 type Alert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // such as node-alone; the manual's page on alerts lists them
@@ -8465,6 +8481,7 @@ type Alert struct {
 	What          string                 `protobuf:"bytes,5,opt,name=what,proto3" json:"what,omitempty"`         // what is wrong
 	Why           string                 `protobuf:"bytes,6,opt,name=why,proto3" json:"why,omitempty"`           // why it matters
 	Next          string                 `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`         // the command to run
+	Event         *AlertEvent            `protobuf:"bytes,20,opt,name=event,proto3" json:"event,omitempty"`      // absent: the alert is a condition, which clears by itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8548,6 +8565,174 @@ func (x *Alert) GetNext() string {
 	return ""
 }
 
+func (x *Alert) GetEvent() *AlertEvent {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
+// AlertEvent is one identity's misuse of one key. It stays until it is acknowledged, and is shown only to callers with key.alerts.
+type AlertEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Actor         string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`           // empty: the caller had no valid credential, or the event stands for many identities
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`               // empty: no existing key was named, or the event stands for many keys
+	Version       uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`      // 0: the event is not about one version
+	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`         // of the latest attempt, like credential and address
+	Credential    string                 `protobuf:"bytes,6,opt,name=credential,proto3" json:"credential,omitempty"` // the certificate's serial number, or the token's id
+	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	Count         uint64                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"` // attempts; it can be a minute behind
+	LastAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertEvent) Reset() {
+	*x = AlertEvent{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertEvent) ProtoMessage() {}
+
+func (x *AlertEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertEvent.ProtoReflect.Descriptor instead.
+func (*AlertEvent) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *AlertEvent) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *AlertEvent) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *AlertEvent) GetLastAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastAt
+	}
+	return nil
+}
+
+type AcknowledgeAlertRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"` // of the event
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeAlertRequest) Reset() {
+	*x = AcknowledgeAlertRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeAlertRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeAlertRequest) ProtoMessage() {}
+
+func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeAlertRequest.ProtoReflect.Descriptor instead.
+func (*AcknowledgeAlertRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *AcknowledgeAlertRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AcknowledgeAlertRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 type NodeStatus struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -8594,7 +8779,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8606,7 +8791,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8619,7 +8804,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -8882,7 +9067,7 @@ type NodeLink struct {
 
 func (x *NodeLink) Reset() {
 	*x = NodeLink{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8894,7 +9079,7 @@ func (x *NodeLink) String() string {
 func (*NodeLink) ProtoMessage() {}
 
 func (x *NodeLink) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8907,7 +9092,7 @@ func (x *NodeLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLink.ProtoReflect.Descriptor instead.
 func (*NodeLink) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *NodeLink) GetTo() string {
@@ -8966,7 +9151,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8978,7 +9163,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8991,7 +9176,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
@@ -9039,7 +9224,7 @@ type RaiseFeatureLevelRequest struct {
 
 func (x *RaiseFeatureLevelRequest) Reset() {
 	*x = RaiseFeatureLevelRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9051,7 +9236,7 @@ func (x *RaiseFeatureLevelRequest) String() string {
 func (*RaiseFeatureLevelRequest) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9064,7 +9249,7 @@ func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RaiseFeatureLevelRequest) GetRequestId() string {
@@ -9091,7 +9276,7 @@ type RaiseFeatureLevelReply struct {
 
 func (x *RaiseFeatureLevelReply) Reset() {
 	*x = RaiseFeatureLevelReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9103,7 +9288,7 @@ func (x *RaiseFeatureLevelReply) String() string {
 func (*RaiseFeatureLevelReply) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9116,7 +9301,7 @@ func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelReply.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RaiseFeatureLevelReply) GetFeatureLevel() uint32 {
@@ -9144,7 +9329,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9156,7 +9341,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9169,7 +9354,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -9203,7 +9388,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9215,7 +9400,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,7 +9413,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -9253,7 +9438,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9265,7 +9450,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9278,7 +9463,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
 }
 
 type ListNodesReply struct {
@@ -9292,7 +9477,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9304,7 +9489,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9317,7 +9502,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -9367,7 +9552,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9379,7 +9564,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9392,7 +9577,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Node) GetId() string {
@@ -9536,7 +9721,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9548,7 +9733,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9561,7 +9746,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -9603,7 +9788,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9615,7 +9800,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9628,7 +9813,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -9657,7 +9842,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9669,7 +9854,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9682,7 +9867,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -9725,7 +9910,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9737,7 +9922,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9750,7 +9935,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -9805,7 +9990,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9817,7 +10002,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9830,7 +10015,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -9901,7 +10086,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9913,7 +10098,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9926,7 +10111,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -9965,7 +10150,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9977,7 +10162,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9990,7 +10175,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -10003,7 +10188,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10200,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10213,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -10060,7 +10245,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10072,7 +10257,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10085,7 +10270,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -10151,7 +10336,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10163,7 +10348,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10176,7 +10361,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -10231,7 +10416,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10243,7 +10428,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10256,7 +10441,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -10284,7 +10469,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10296,7 +10481,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10309,7 +10494,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -10357,7 +10542,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10369,7 +10554,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10382,7 +10567,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -10486,7 +10671,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10498,7 +10683,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10511,7 +10696,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -10539,7 +10724,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10551,7 +10736,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10564,7 +10749,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -10598,7 +10783,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10610,7 +10795,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10623,7 +10808,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -10650,7 +10835,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10662,7 +10847,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10675,7 +10860,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -10703,7 +10888,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10715,7 +10900,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10728,7 +10913,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -10781,7 +10966,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10793,7 +10978,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10806,7 +10991,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Token) GetId() string {
@@ -10973,7 +11158,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10985,7 +11170,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10998,7 +11183,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -11113,7 +11298,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11125,7 +11310,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11138,7 +11323,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -11245,7 +11430,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11257,7 +11442,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11270,7 +11455,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Denial) GetSerial() string {
@@ -11313,7 +11498,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11325,7 +11510,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11338,7 +11523,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -11380,7 +11565,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11392,7 +11577,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11405,7 +11590,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -11443,7 +11628,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11455,7 +11640,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11468,7 +11653,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -11522,7 +11707,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11534,7 +11719,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11547,7 +11732,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -11567,7 +11752,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11579,7 +11764,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11592,7 +11777,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -11630,7 +11815,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11642,7 +11827,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11655,7 +11840,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -11717,7 +11902,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11729,7 +11914,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11742,7 +11927,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -11767,7 +11952,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11779,7 +11964,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11792,7 +11977,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -11807,7 +11992,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11819,7 +12004,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11832,7 +12017,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -11866,7 +12051,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11878,7 +12063,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11891,7 +12076,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -11937,7 +12122,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11949,7 +12134,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11962,7 +12147,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Grant) GetId() string {
@@ -12117,7 +12302,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12129,7 +12314,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12142,7 +12327,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -12185,7 +12370,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12197,7 +12382,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12210,7 +12395,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -12252,7 +12437,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12264,7 +12449,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12277,7 +12462,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -12315,7 +12500,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12327,7 +12512,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12340,7 +12525,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -12397,7 +12582,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12409,7 +12594,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12422,7 +12607,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -12465,7 +12650,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12477,7 +12662,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12490,7 +12675,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -12535,7 +12720,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12547,7 +12732,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12560,7 +12745,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -12618,7 +12803,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12630,7 +12815,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12643,7 +12828,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -12689,7 +12874,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12701,7 +12886,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12714,7 +12899,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 type ListGroupsReply struct {
@@ -12727,7 +12912,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12739,7 +12924,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12752,7 +12937,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -12781,7 +12966,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12793,7 +12978,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12806,7 +12991,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Membership) GetGroup() string {
@@ -12852,7 +13037,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12864,7 +13049,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12877,7 +13062,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -12942,7 +13127,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12954,7 +13139,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12967,7 +13152,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -13015,7 +13200,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13027,7 +13212,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13040,7 +13225,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -13067,7 +13252,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13079,7 +13264,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13092,7 +13277,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -13122,7 +13307,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13134,7 +13319,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13147,7 +13332,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Holder) GetWho() string {
@@ -13195,7 +13380,7 @@ type ReplayUsesRequest struct {
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13207,7 +13392,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13220,7 +13405,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -13315,7 +13500,7 @@ type ReplayUsesReply struct {
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13327,7 +13512,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13340,7 +13525,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -13395,7 +13580,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13407,7 +13592,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13420,7 +13605,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -13454,7 +13639,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13466,7 +13651,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13479,7 +13664,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -13556,7 +13741,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13568,7 +13753,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13581,7 +13766,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -13616,7 +13801,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13628,7 +13813,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13641,7 +13826,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -13675,7 +13860,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13687,7 +13872,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13700,7 +13885,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -13729,7 +13914,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13741,7 +13926,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13754,7 +13939,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Remnant) GetKind() string {
@@ -13794,7 +13979,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13806,7 +13991,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13819,7 +14004,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -13889,7 +14074,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13901,7 +14086,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13914,7 +14099,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -13946,7 +14131,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13958,7 +14143,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13971,7 +14156,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 type ListApprovalsReply struct {
@@ -13984,7 +14169,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13996,7 +14181,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14009,7 +14194,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -14039,7 +14224,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14051,7 +14236,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14064,7 +14249,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -14113,7 +14298,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14125,7 +14310,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14138,7 +14323,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -14173,7 +14358,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14185,7 +14370,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14198,7 +14383,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -14231,7 +14416,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14243,7 +14428,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14256,7 +14441,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -14276,7 +14461,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14288,7 +14473,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14301,7 +14486,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -14346,7 +14531,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14358,7 +14543,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14371,7 +14556,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -14504,7 +14689,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14516,7 +14701,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14529,7 +14714,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -14565,7 +14750,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14577,7 +14762,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14590,7 +14775,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Consent) GetBy() string {
@@ -14635,7 +14820,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14647,7 +14832,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14660,7 +14845,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -14715,7 +14900,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14727,7 +14912,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14740,7 +14925,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -14771,7 +14956,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14783,7 +14968,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14796,7 +14981,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -14842,7 +15027,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14854,7 +15039,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14867,7 +15052,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 type ListLockdownsReply struct {
@@ -14880,7 +15065,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14892,7 +15077,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14905,7 +15090,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -14934,7 +15119,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14946,7 +15131,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14959,7 +15144,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -15019,7 +15204,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15031,7 +15216,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15044,7 +15229,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -15182,7 +15367,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15194,7 +15379,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15207,7 +15392,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -15234,7 +15419,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15246,7 +15431,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15259,7 +15444,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -15337,7 +15522,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15349,7 +15534,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15362,7 +15547,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -15390,7 +15575,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15402,7 +15587,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15415,7 +15600,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -15447,7 +15632,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15459,7 +15644,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15472,7 +15657,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 type GetSelfReply struct {
@@ -15494,7 +15679,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15506,7 +15691,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15519,7 +15704,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -15605,7 +15790,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15617,7 +15802,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15630,7 +15815,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -15672,7 +15857,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15684,7 +15869,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15697,7 +15882,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -15732,7 +15917,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15744,7 +15929,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15757,7 +15942,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -15791,7 +15976,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15803,7 +15988,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15816,7 +16001,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -15845,7 +16030,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15857,7 +16042,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15870,7 +16055,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -15909,7 +16094,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15921,7 +16106,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15934,7 +16119,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 type EnrolFactorReply struct {
@@ -15947,7 +16132,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15959,7 +16144,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15972,7 +16157,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -15999,7 +16184,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16011,7 +16196,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16024,7 +16209,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -16051,7 +16236,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16063,7 +16248,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16076,7 +16261,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -16104,7 +16289,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16116,7 +16301,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16129,7 +16314,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -16167,7 +16352,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16179,7 +16364,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16192,7 +16377,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -16250,7 +16435,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16262,7 +16447,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16275,7 +16460,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -16318,7 +16503,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16330,7 +16515,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16343,7 +16528,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -16384,7 +16569,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16396,7 +16581,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16409,7 +16594,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -16487,7 +16672,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16499,7 +16684,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16512,7 +16697,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -16564,7 +16749,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16576,7 +16761,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16589,7 +16774,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -16694,7 +16879,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16706,7 +16891,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16719,7 +16904,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -16756,7 +16941,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16768,7 +16953,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16781,7 +16966,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -16830,7 +17015,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16842,7 +17027,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16855,7 +17040,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -16898,7 +17083,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16910,7 +17095,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16923,7 +17108,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -17012,7 +17197,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17024,7 +17209,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17037,7 +17222,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -17086,7 +17271,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17098,7 +17283,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17111,7 +17296,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -17173,7 +17358,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17185,7 +17370,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17198,7 +17383,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *Use) GetNode() string {
@@ -17402,7 +17587,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17414,7 +17599,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17427,7 +17612,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 type TreeHeadsReply struct {
@@ -17440,7 +17625,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17452,7 +17637,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17465,7 +17650,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -17496,7 +17681,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17508,7 +17693,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17521,7 +17706,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -17575,7 +17760,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17587,7 +17772,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17600,7 +17785,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -17627,7 +17812,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17639,7 +17824,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17652,7 +17837,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -17723,7 +17908,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17735,7 +17920,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17748,7 +17933,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -17794,7 +17979,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17806,7 +17991,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17819,7 +18004,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -17868,7 +18053,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17880,7 +18065,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17893,7 +18078,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -17928,7 +18113,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17940,7 +18125,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17953,7 +18138,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -17988,7 +18173,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18000,7 +18185,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18013,7 +18198,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -18053,7 +18238,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18065,7 +18250,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18078,7 +18263,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -18133,7 +18318,7 @@ type WalletApprovers struct {
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18145,7 +18330,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18158,7 +18343,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -18192,7 +18377,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18204,7 +18389,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18217,7 +18402,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -18294,7 +18479,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18306,7 +18491,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18319,7 +18504,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -18355,7 +18540,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18367,7 +18552,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18380,7 +18565,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -18420,7 +18605,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18432,7 +18617,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18445,7 +18630,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -18502,7 +18687,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18514,7 +18699,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18527,7 +18712,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *CallRule) GetContract() string {
@@ -18563,7 +18748,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18575,7 +18760,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18588,7 +18773,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -18632,7 +18817,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18644,7 +18829,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18657,7 +18842,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *Wallet) GetName() string {
@@ -18760,7 +18945,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18772,7 +18957,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18785,7 +18970,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -18860,7 +19045,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18872,7 +19057,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18885,7 +19070,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -18990,7 +19175,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19002,7 +19187,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19015,7 +19200,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -19048,7 +19233,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19060,7 +19245,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19073,7 +19258,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -19094,7 +19279,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19106,7 +19291,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19119,7 +19304,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -19154,7 +19339,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19166,7 +19351,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19179,7 +19364,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -19213,7 +19398,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19225,7 +19410,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19238,7 +19423,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -19270,7 +19455,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19282,7 +19467,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19295,7 +19480,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -19359,7 +19544,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19371,7 +19556,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19384,7 +19569,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -19426,7 +19611,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19438,7 +19623,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19451,7 +19636,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -19484,7 +19669,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19496,7 +19681,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19509,7 +19694,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -19528,7 +19713,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19540,7 +19725,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19553,7 +19738,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -19581,7 +19766,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19593,7 +19778,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19606,7 +19791,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -19684,7 +19869,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19696,7 +19881,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19709,7 +19894,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -19746,7 +19931,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19758,7 +19943,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19771,7 +19956,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -19823,7 +20008,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19835,7 +20020,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19848,7 +20033,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -19904,7 +20089,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19916,7 +20101,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19929,7 +20114,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -19966,7 +20151,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19978,7 +20163,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19991,7 +20176,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -20052,7 +20237,7 @@ type SignedTransaction struct {
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20064,7 +20249,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20077,7 +20262,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -20197,7 +20382,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20209,7 +20394,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20222,7 +20407,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -20270,7 +20455,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20282,7 +20467,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20295,7 +20480,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -20373,7 +20558,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20385,7 +20570,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20398,7 +20583,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *Issuer) GetName() string {
@@ -20498,7 +20683,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20510,7 +20695,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20523,7 +20708,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -20625,7 +20810,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20637,7 +20822,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20650,7 +20835,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *Template) GetName() string {
@@ -20735,7 +20920,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20747,7 +20932,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20760,7 +20945,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *Issued) GetSerial() string {
@@ -20842,7 +21027,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20854,7 +21039,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20867,7 +21052,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -20887,7 +21072,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20899,7 +21084,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20912,7 +21097,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -20939,7 +21124,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20951,7 +21136,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20964,7 +21149,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -20992,7 +21177,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21004,7 +21189,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21017,7 +21202,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -21056,7 +21241,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21068,7 +21253,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21081,7 +21266,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -21135,7 +21320,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21147,7 +21332,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21160,7 +21345,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -21182,7 +21367,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21194,7 +21379,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21207,7 +21392,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -21249,7 +21434,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21261,7 +21446,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21274,7 +21459,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -21309,7 +21494,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21321,7 +21506,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21334,7 +21519,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -21368,7 +21553,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21380,7 +21565,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21393,7 +21578,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -21420,7 +21605,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21432,7 +21617,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21445,7 +21630,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -21482,7 +21667,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21494,7 +21679,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21507,7 +21692,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -21611,7 +21796,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21623,7 +21808,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21636,7 +21821,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -21709,7 +21894,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21721,7 +21906,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21734,7 +21919,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -21792,7 +21977,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21804,7 +21989,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21817,7 +22002,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -21870,7 +22055,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21882,7 +22067,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21895,7 +22080,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -21960,7 +22145,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21972,7 +22157,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21985,7 +22170,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -22033,7 +22218,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22045,7 +22230,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22058,7 +22243,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -22089,7 +22274,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22101,7 +22286,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22114,7 +22299,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -22170,7 +22355,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22182,7 +22367,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22195,7 +22380,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -22236,7 +22421,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22248,7 +22433,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22261,7 +22446,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -22326,7 +22511,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22338,7 +22523,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22351,7 +22536,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -22386,7 +22571,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22398,7 +22583,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22411,7 +22596,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -22450,7 +22635,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22462,7 +22647,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22475,7 +22660,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *Custodian) GetName() string {
@@ -22531,7 +22716,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22543,7 +22728,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22556,7 +22741,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *RosterNode) GetId() string {
@@ -22590,7 +22775,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22602,7 +22787,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22615,7 +22800,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -22651,7 +22836,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22663,7 +22848,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22676,7 +22861,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -22771,7 +22956,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22783,7 +22968,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22796,7 +22981,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -22861,7 +23046,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22873,7 +23058,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22886,7 +23071,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -22936,7 +23121,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22948,7 +23133,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22961,7 +23146,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -23002,7 +23187,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23014,7 +23199,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23027,7 +23212,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -23063,7 +23248,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23075,7 +23260,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23088,7 +23273,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -23157,7 +23342,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23169,7 +23354,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23182,7 +23367,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -23209,7 +23394,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23221,7 +23406,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23234,7 +23419,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -23263,7 +23448,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23275,7 +23460,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23288,7 +23473,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -23331,7 +23516,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23343,7 +23528,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23356,7 +23541,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -23393,7 +23578,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23405,7 +23590,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23418,7 +23603,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -23470,7 +23655,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23482,7 +23667,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23495,7 +23680,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -23552,7 +23737,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23564,7 +23749,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23577,7 +23762,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -23620,7 +23805,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23632,7 +23817,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23645,7 +23830,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -23688,7 +23873,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23700,7 +23885,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23713,7 +23898,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -23754,7 +23939,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23766,7 +23951,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23779,7 +23964,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -23808,7 +23993,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23820,7 +24005,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23833,7 +24018,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -23875,7 +24060,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23887,7 +24072,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23900,7 +24085,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -23938,7 +24123,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23950,7 +24135,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23963,7 +24148,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -24019,7 +24204,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24031,7 +24216,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24044,7 +24229,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -24080,7 +24265,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24092,7 +24277,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24105,7 +24290,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -24148,7 +24333,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24160,7 +24345,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24173,7 +24358,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -24217,7 +24402,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24229,7 +24414,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24242,7 +24427,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -24292,7 +24477,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24304,7 +24489,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24317,7 +24502,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -24361,7 +24546,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24373,7 +24558,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24386,7 +24571,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -24434,7 +24619,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24446,7 +24631,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24459,7 +24644,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -24485,7 +24670,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24497,7 +24682,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24510,7 +24695,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -24530,7 +24715,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24542,7 +24727,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24555,7 +24740,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -24582,7 +24767,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24594,7 +24779,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24607,7 +24792,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -24651,7 +24836,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24663,7 +24848,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24676,7 +24861,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *Ceremony) GetId() string {
@@ -24825,7 +25010,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24837,7 +25022,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24850,7 +25035,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -24900,7 +25085,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24912,7 +25097,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24925,7 +25110,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -24970,7 +25155,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24982,7 +25167,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24995,7 +25180,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -25050,7 +25235,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25062,7 +25247,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25075,7 +25260,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -25105,7 +25290,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25117,7 +25302,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25130,7 +25315,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -25180,7 +25365,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25192,7 +25377,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25205,7 +25390,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -25238,7 +25423,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25250,7 +25435,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25263,7 +25448,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -25283,7 +25468,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25295,7 +25480,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25308,7 +25493,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -25334,7 +25519,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25346,7 +25531,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25359,7 +25544,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -25381,7 +25566,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25393,7 +25578,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25406,7 +25591,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -25445,7 +25630,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25457,7 +25642,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25470,7 +25655,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 type GetRostersReply struct {
@@ -25487,7 +25672,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25499,7 +25684,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25512,7 +25697,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -25559,7 +25744,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25571,7 +25756,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25584,7 +25769,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -25605,7 +25790,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25617,7 +25802,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25630,7 +25815,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -25666,7 +25851,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25678,7 +25863,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25691,7 +25876,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *SealMode) GetNode() string {
@@ -25730,7 +25915,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25742,7 +25927,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25755,7 +25940,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *NodeView) GetNode() string {
@@ -25810,7 +25995,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25822,7 +26007,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25835,7 +26020,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -25866,7 +26051,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25878,7 +26063,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25891,7 +26076,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -26172,7 +26357,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fSetMountRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12.\n" +
-	"\x05mount\x18\x02 \x01(\v2\x18.conclave.vault.v1.MountR\x05mount\"\x83\x06\n" +
+	"\x05mount\x18\x02 \x01(\v2\x18.conclave.vault.v1.MountR\x05mount\"\xa8\x06\n" +
 	"\x10UpdateKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -26194,11 +26379,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x13clear_deactivate_at\x18\x0e \x01(\bR\x11clearDeactivateAt\x12)\n" +
 	"\x10never_exportable\x18\x0f \x01(\bR\x0fneverExportable\x12<\n" +
 	"\frotate_every\x18\x10 \x01(\v2\x19.google.protobuf.DurationR\vrotateEvery\x12\x18\n" +
-	"\aprimary\x18\x11 \x01(\rR\aprimaryB\x0e\n" +
+	"\aprimary\x18\x11 \x01(\rR\aprimary\x12\x19\n" +
+	"\x05decoy\x18\x1e \x01(\bH\x03R\x05decoy\x88\x01\x01B\x0e\n" +
 	"\f_descriptionB\n" +
 	"\n" +
 	"\b_purposeB\b\n" +
-	"\x06_owner\"u\n" +
+	"\x06_ownerB\b\n" +
+	"\x06_decoy\"u\n" +
 	"\x12SetKeyClassRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -26253,7 +26440,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xa0\t\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xb6\t\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -26295,7 +26482,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"noRotation\x12\x16\n" +
 	"\x06wallet\x18F \x01(\tR\x06wallet\x12#\n" +
 	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\x12\x12\n" +
-	"\x04kind\x18[ \x01(\tR\x04kind\"\xe9\n" +
+	"\x04kind\x18[ \x01(\tR\x04kind\x12\x14\n" +
+	"\x05decoy\x18_ \x01(\bR\x05decoy\"\xe9\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
@@ -26763,7 +26951,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06alerts\x18F \x03(\v2\x18.conclave.vault.v1.AlertR\x06alerts\x12<\n" +
 	"\flease_length\x18P \x01(\v2\x19.google.protobuf.DurationR\vleaseLength\x12B\n" +
 	"\x0frevocation_wait\x18Q \x01(\v2\x19.google.protobuf.DurationR\x0erevocationWait\x12I\n" +
-	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\"\xb7\x01\n" +
+	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\"\xec\x01\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x12\n" +
@@ -26771,7 +26959,25 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04what\x18\x05 \x01(\tR\x04what\x12\x10\n" +
 	"\x03why\x18\x06 \x01(\tR\x03why\x12\x12\n" +
-	"\x04next\x18\a \x01(\tR\x04next\"\xf5\b\n" +
+	"\x04next\x18\a \x01(\tR\x04next\x123\n" +
+	"\x05event\x18\x14 \x01(\v2\x1d.conclave.vault.v1.AlertEventR\x05event\"\xfb\x01\n" +
+	"\n" +
+	"AlertEvent\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\x12\x16\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x06 \x01(\tR\n" +
+	"credential\x12\x18\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\x12\x14\n" +
+	"\x05count\x18\b \x01(\x04R\x05count\x123\n" +
+	"\alast_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\"H\n" +
+	"\x17AcknowledgeAlertRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xf5\b\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -28383,9 +28589,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rLocateObjects\x12'.conclave.vault.v1.LocateObjectsRequest\x1a%.conclave.vault.v1.LocateObjectsReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/objects:locate\x12\x82\x01\n" +
 	"\fUpdateObject\x12&.conclave.vault.v1.UpdateObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:update\x12\x84\x01\n" +
 	"\rDestroyObject\x12&.conclave.vault.v1.ChangeObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/objects/{key=**}:destroy\x12\x84\x01\n" +
-	"\rRestoreObject\x12&.conclave.vault.v1.ChangeObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/objects/{key=**}:restore2\xdb\x14\n" +
+	"\rRestoreObject\x12&.conclave.vault.v1.ChangeObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/objects/{key=**}:restore2\xe2\x15\n" +
 	"\aCluster\x12b\n" +
-	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12j\n" +
+	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12\x84\x01\n" +
+	"\x10AcknowledgeAlert\x12*.conclave.vault.v1.AcknowledgeAlertRequest\x1a\x1d.conclave.vault.v1.OrderReply\"%\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/api/v1/alerts:acknowledge\x12j\n" +
 	"\tListNodes\x12#.conclave.vault.v1.ListNodesRequest\x1a!.conclave.vault.v1.ListNodesReply\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/nodes\x12\x8c\x01\n" +
 	"\x0fCreateJoinToken\x12).conclave.vault.v1.CreateJoinTokenRequest\x1a'.conclave.vault.v1.CreateJoinTokenReply\"%\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/api/v1/nodes/{node}:token\x12\x89\x01\n" +
 	"\x10IssueCertificate\x12*.conclave.vault.v1.IssueCertificateRequest\x1a(.conclave.vault.v1.IssueCertificateReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/certificates\x12\x87\x01\n" +
@@ -28528,7 +28735,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 338)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 340)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -28630,342 +28837,344 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*StatusRequest)(nil),               // 97: conclave.vault.v1.StatusRequest
 	(*StatusReply)(nil),                 // 98: conclave.vault.v1.StatusReply
 	(*Alert)(nil),                       // 99: conclave.vault.v1.Alert
-	(*NodeStatus)(nil),                  // 100: conclave.vault.v1.NodeStatus
-	(*NodeLink)(nil),                    // 101: conclave.vault.v1.NodeLink
-	(*BackupStatus)(nil),                // 102: conclave.vault.v1.BackupStatus
-	(*RaiseFeatureLevelRequest)(nil),    // 103: conclave.vault.v1.RaiseFeatureLevelRequest
-	(*RaiseFeatureLevelReply)(nil),      // 104: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 105: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 106: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 107: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 108: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 109: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 110: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 111: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 112: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 113: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 114: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 115: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 116: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 117: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 118: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 119: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 120: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 121: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 122: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 123: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 124: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 125: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 126: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 127: conclave.vault.v1.ListTokensReply
-	(*Token)(nil),                       // 128: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 129: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 130: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 131: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 132: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 133: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 134: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 135: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 136: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 137: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 138: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 139: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 140: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 141: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 142: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 143: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 144: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 145: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 146: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 147: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 148: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 149: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 150: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 151: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 152: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 153: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 154: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 155: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 156: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 157: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 158: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 159: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 160: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 161: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 162: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 163: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 164: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 165: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 166: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 167: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 168: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 169: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 170: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 171: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 172: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 173: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 174: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 175: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 176: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 177: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 178: conclave.vault.v1.Consent
-	(*DecideRequestRequest)(nil),        // 179: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 180: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 181: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 182: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 183: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 184: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 185: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 186: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 187: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 188: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 189: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 190: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 191: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 192: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 193: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 194: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 195: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 196: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 197: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 198: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 199: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 200: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 201: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 202: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 203: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 204: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 205: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 206: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 207: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 208: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 209: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 210: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 211: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 212: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 213: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 214: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 215: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 216: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 217: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 218: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 219: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 220: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 221: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 222: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 223: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 224: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 225: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 226: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 227: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 228: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 229: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 230: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 231: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 232: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 233: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 234: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 235: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 236: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 237: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 238: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 239: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 240: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 241: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 242: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 243: conclave.vault.v1.ReleaseWalletRequest
-	(*ConfirmWalletBackupRequest)(nil),  // 244: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 245: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 246: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 247: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 248: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 249: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 250: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 251: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 252: conclave.vault.v1.SignedTransaction
-	(*WalletPayment)(nil),               // 253: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 254: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 255: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 256: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 257: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 258: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 259: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 260: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 261: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 262: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 263: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 264: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 265: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 266: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 267: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 268: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 269: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 270: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 271: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 272: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 273: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 274: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 275: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 276: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 277: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 278: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 279: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 280: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 281: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 282: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 283: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 284: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 285: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 286: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 287: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 288: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 289: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 290: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 291: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 292: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 293: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 294: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 295: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 296: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 297: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 298: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 299: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 300: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 301: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 302: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 303: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 304: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 305: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 306: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 307: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 308: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 309: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 310: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 311: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 312: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 313: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 314: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 315: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 316: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 317: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 318: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 319: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 320: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 321: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 322: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 323: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 324: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 325: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 326: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 327: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 328: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 329: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 330: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 331: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 332: conclave.vault.v1.Master
-	nil,                                 // 333: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 334: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 335: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 336: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 337: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 338: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 339: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 340: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 341: google.protobuf.Duration
+	(*AlertEvent)(nil),                  // 100: conclave.vault.v1.AlertEvent
+	(*AcknowledgeAlertRequest)(nil),     // 101: conclave.vault.v1.AcknowledgeAlertRequest
+	(*NodeStatus)(nil),                  // 102: conclave.vault.v1.NodeStatus
+	(*NodeLink)(nil),                    // 103: conclave.vault.v1.NodeLink
+	(*BackupStatus)(nil),                // 104: conclave.vault.v1.BackupStatus
+	(*RaiseFeatureLevelRequest)(nil),    // 105: conclave.vault.v1.RaiseFeatureLevelRequest
+	(*RaiseFeatureLevelReply)(nil),      // 106: conclave.vault.v1.RaiseFeatureLevelReply
+	(*ConfirmClockRequest)(nil),         // 107: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 108: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 109: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 110: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 111: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 112: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 113: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 114: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 115: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 116: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 117: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 118: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 119: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 120: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 121: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 122: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 123: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 124: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 125: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 126: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 127: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 128: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 129: conclave.vault.v1.ListTokensReply
+	(*Token)(nil),                       // 130: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 131: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 132: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 133: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 134: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 135: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 136: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 137: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 138: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 139: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 140: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 141: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 142: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 143: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 144: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 145: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 146: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 147: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 148: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 149: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 150: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 151: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 152: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 153: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 154: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 155: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 156: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 157: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 158: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 159: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 160: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 161: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 162: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 163: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 164: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 165: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 166: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 167: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 168: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 169: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 170: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 171: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 172: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 173: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 174: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 175: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 176: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 177: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 178: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 179: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 180: conclave.vault.v1.Consent
+	(*DecideRequestRequest)(nil),        // 181: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 182: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 183: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 184: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 185: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 186: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 187: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 188: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 189: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 190: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 191: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 192: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 193: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 194: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 195: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 196: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 197: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 198: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 199: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 200: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 201: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 202: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 203: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 204: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 205: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 206: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 207: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 208: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 209: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 210: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 211: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 212: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 213: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 214: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 215: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 216: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 217: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 218: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 219: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 220: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 221: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 222: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 223: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 224: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 225: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 226: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 227: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 228: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 229: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 230: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 231: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 232: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 233: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 234: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 235: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 236: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 237: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 238: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 239: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 240: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 241: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 242: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 243: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 244: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 245: conclave.vault.v1.ReleaseWalletRequest
+	(*ConfirmWalletBackupRequest)(nil),  // 246: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 247: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 248: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 249: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 250: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 251: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 252: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 253: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 254: conclave.vault.v1.SignedTransaction
+	(*WalletPayment)(nil),               // 255: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 256: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 257: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 258: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 259: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 260: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 261: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 262: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 263: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 264: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 265: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 266: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 267: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 268: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 269: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 270: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 271: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 272: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 273: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 274: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 275: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 276: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 277: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 278: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 279: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 280: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 281: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 282: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 283: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 284: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 285: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 286: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 287: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 288: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 289: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 290: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 291: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 292: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 293: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 294: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 295: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 296: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 297: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 298: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 299: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 300: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 301: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 302: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 303: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 304: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 305: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 306: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 307: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 308: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 309: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 310: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 311: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 312: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 313: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 314: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 315: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 316: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 317: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 318: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 319: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 320: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 321: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 322: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 323: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 324: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 325: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 326: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 327: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 328: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 329: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 330: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 331: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 332: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 333: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 334: conclave.vault.v1.Master
+	nil,                                 // 335: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 336: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 337: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 338: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 339: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 340: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 341: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 342: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 343: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	340, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	342, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	341, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	340, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	343, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	342, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	341, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	343, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	40,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	340, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	340, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	340, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	340, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	342, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	342, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	342, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
 	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	340, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	342, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	40,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	340, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	340, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	342, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	342, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	340, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	341, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	341, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	342, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	343, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	343, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	340, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	341, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	342, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	343, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	340, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	341, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	342, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	343, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	52,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	40,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	333, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	335, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	40,  // 45: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	39,  // 46: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 47: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	340, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	342, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	41,  // 49: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	63,  // 50: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	33,  // 51: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	43,  // 52: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	340, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	341, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	340, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	342, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	343, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	342, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	16,  // 56: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	340, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	340, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	340, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	340, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	340, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	340, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	340, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	340, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	340, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	342, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	342, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	342, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	342, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	342, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	342, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	342, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	342, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	342, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	48,  // 66: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	340, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	340, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	340, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	340, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	341, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	342, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	342, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	342, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	342, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	343, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	42,  // 72: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	44,  // 73: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	340, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	340, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	342, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	342, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	42,  // 76: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	340, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	340, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	342, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	342, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	49,  // 79: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	340, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	341, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	341, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	341, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	342, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	343, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	343, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	343, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	51,  // 84: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	341, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	343, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	52,  // 86: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	341, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	340, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	341, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	341, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	341, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	343, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	342, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	343, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	343, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	343, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	50,  // 92: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	50,  // 93: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	50,  // 94: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -28974,7 +29183,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	62,  // 97: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	62,  // 98: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	64,  // 99: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	340, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	342, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	69,  // 101: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	70,  // 102: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	72,  // 103: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -29000,534 +29209,538 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	92,  // 123: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	94,  // 124: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	96,  // 125: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	334, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	335, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	336, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	337, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	79,  // 128: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	336, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	338, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	79,  // 130: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	337, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	339, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	79,  // 132: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	338, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	340, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	79,  // 134: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	100, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	340, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	340, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	290, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	294, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	102, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	342, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	342, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	292, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	296, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	64,  // 140: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	99,  // 141: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	341, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	341, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	341, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	340, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	102, // 146: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	341, // 147: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	340, // 148: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	101, // 149: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	341, // 150: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	340, // 151: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	341, // 152: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	340, // 153: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	340, // 154: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	109, // 155: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	340, // 156: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	111, // 157: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	110, // 158: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	341, // 159: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	340, // 160: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	341, // 161: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	129, // 162: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	340, // 163: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	129, // 164: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	341, // 165: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	341, // 166: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	128, // 167: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	128, // 168: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	340, // 169: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	340, // 170: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	340, // 171: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	341, // 172: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	340, // 173: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	340, // 174: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	340, // 175: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	341, // 176: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	131, // 177: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	185, // 178: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	340, // 179: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	130, // 180: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	130, // 181: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 182: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 183: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	341, // 184: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	340, // 185: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	340, // 186: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	340, // 187: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	142, // 188: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	142, // 189: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	340, // 190: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	142, // 191: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	146, // 192: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	341, // 193: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	153, // 194: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	340, // 195: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	339, // 196: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	158, // 197: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	340, // 198: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	143, // 199: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	58,  // 200: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	32,  // 201: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	167, // 202: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	52,  // 203: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	213, // 204: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	340, // 205: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	163, // 206: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	167, // 207: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	213, // 208: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	158, // 209: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	166, // 210: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	340, // 211: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	52,  // 212: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	171, // 213: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	176, // 214: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	176, // 215: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	340, // 216: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	177, // 217: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	178, // 218: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	340, // 219: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	340, // 220: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	184, // 221: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	340, // 222: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 223: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	340, // 224: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	128, // 225: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	192, // 226: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	340, // 227: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	340, // 228: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	128, // 229: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	340, // 230: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	207, // 231: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	204, // 232: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	340, // 233: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	340, // 234: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	207, // 235: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	204, // 236: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	340, // 237: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	210, // 238: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	340, // 239: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	340, // 240: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	214, // 241: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	213, // 242: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	340, // 243: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	340, // 244: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	217, // 245: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	204, // 246: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	204, // 247: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	219, // 248: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	224, // 249: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	219, // 250: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	224, // 251: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	341, // 252: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	226, // 253: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	227, // 254: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	228, // 255: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	229, // 256: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	230, // 257: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	231, // 258: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	232, // 259: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	225, // 260: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	234, // 261: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	225, // 262: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 263: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	233, // 264: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	233, // 265: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	225, // 266: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	247, // 267: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	234, // 268: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	252, // 269: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	254, // 270: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	204, // 271: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	340, // 272: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	253, // 273: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	340, // 274: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	256, // 275: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	257, // 276: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	340, // 277: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	340, // 278: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 279: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	341, // 280: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	341, // 281: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	340, // 282: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	340, // 283: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	340, // 284: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	255, // 285: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	255, // 286: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	270, // 287: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	257, // 288: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 289: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 290: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	341, // 291: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	341, // 292: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	341, // 293: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	341, // 294: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	340, // 295: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	258, // 296: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	341, // 297: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	258, // 298: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	282, // 299: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	283, // 300: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	284, // 301: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	341, // 302: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	282, // 303: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	341, // 304: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	290, // 305: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	340, // 306: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	340, // 307: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	282, // 308: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	341, // 309: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	300, // 310: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	303, // 311: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	314, // 312: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	285, // 313: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	341, // 314: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	129, // 315: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	284, // 316: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	314, // 317: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	314, // 318: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	340, // 319: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	340, // 320: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	340, // 321: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	285, // 322: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	315, // 323: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	316, // 324: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	317, // 325: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	319, // 326: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	309, // 327: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	340, // 328: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	318, // 329: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	340, // 330: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	320, // 331: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	320, // 332: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	285, // 333: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	332, // 334: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	283, // 335: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	330, // 336: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	329, // 337: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	331, // 338: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	283, // 339: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	290, // 340: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	294, // 341: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	340, // 342: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 343: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 344: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	36,  // 345: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 346: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 347: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 348: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	34,  // 349: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	34,  // 350: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	65,  // 351: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	45,  // 352: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	46,  // 353: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	31,  // 354: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	32,  // 355: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 356: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 357: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 358: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	26,  // 359: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	28,  // 360: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	30,  // 361: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	53,  // 362: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	54,  // 363: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	56,  // 364: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	58,  // 365: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	59,  // 366: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	60,  // 367: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	72,  // 368: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	74,  // 369: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	76,  // 370: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	78,  // 371: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	80,  // 372: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	82,  // 373: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	86,  // 374: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	84,  // 375: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	91,  // 376: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	88,  // 377: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	89,  // 378: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	93,  // 379: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	95,  // 380: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 381: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	67,  // 382: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 383: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 384: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 385: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 386: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	23,  // 387: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	24,  // 388: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	24,  // 389: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	97,  // 390: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	107, // 391: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	112, // 392: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	114, // 393: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	119, // 394: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	120, // 395: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	122, // 396: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	123, // 397: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	124, // 398: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	126, // 399: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	132, // 400: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	133, // 401: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	134, // 402: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	135, // 403: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	116, // 404: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	117, // 405: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	141, // 406: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	137, // 407: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	103, // 408: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	139, // 409: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	105, // 410: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	143, // 411: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	144, // 412: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	144, // 413: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	148, // 414: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	149, // 415: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	150, // 416: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	151, // 417: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	154, // 418: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	156, // 419: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	159, // 420: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	161, // 421: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	164, // 422: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	168, // 423: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	169, // 424: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	172, // 425: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	174, // 426: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	179, // 427: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	180, // 428: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	181, // 429: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	181, // 430: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	182, // 431: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	186, // 432: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	194, // 433: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	188, // 434: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	195, // 435: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	190, // 436: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	197, // 437: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	193, // 438: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	199, // 439: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	201, // 440: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	259, // 441: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	261, // 442: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	265, // 443: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	263, // 444: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	266, // 445: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	267, // 446: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	268, // 447: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	270, // 448: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	271, // 449: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	272, // 450: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	273, // 451: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	276, // 452: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	277, // 453: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	279, // 454: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	280, // 455: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	235, // 456: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	237, // 457: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	238, // 458: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	240, // 459: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	242, // 460: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	243, // 461: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	244, // 462: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	246, // 463: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	246, // 464: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	250, // 465: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	205, // 466: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	208, // 467: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	215, // 468: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	218, // 469: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	220, // 470: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	222, // 471: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	202, // 472: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	211, // 473: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	321, // 474: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	323, // 475: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	295, // 476: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	296, // 477: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	297, // 478: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	298, // 479: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	299, // 480: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	301, // 481: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	304, // 482: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	305, // 483: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	306, // 484: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	307, // 485: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	308, // 486: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	286, // 487: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	287, // 488: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	288, // 489: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	293, // 490: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	310, // 491: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	311, // 492: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	291, // 493: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	325, // 494: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	327, // 495: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	38,  // 496: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 497: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	37,  // 498: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 499: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	206, // 500: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	38,  // 501: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 502: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	35,  // 503: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	66,  // 504: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	38,  // 505: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	47,  // 506: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	38,  // 507: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 508: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 509: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	38,  // 510: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 511: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	27,  // 512: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	29,  // 513: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	47,  // 514: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	55,  // 515: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 516: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	57,  // 517: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	55,  // 518: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	47,  // 519: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	61,  // 520: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	73,  // 521: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	75,  // 522: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	77,  // 523: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	75,  // 524: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	81,  // 525: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	83,  // 526: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	87,  // 527: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	85,  // 528: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	92,  // 529: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	90,  // 530: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	90,  // 531: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	94,  // 532: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	96,  // 533: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 534: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	68,  // 535: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 536: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 537: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 538: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 539: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 540: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 541: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 542: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	98,  // 543: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	108, // 544: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	113, // 545: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	115, // 546: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	47,  // 547: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	121, // 548: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	125, // 549: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	125, // 550: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	125, // 551: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	127, // 552: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	47,  // 553: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 554: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 555: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	136, // 556: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	118, // 557: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	118, // 558: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	47,  // 559: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	138, // 560: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	104, // 561: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	140, // 562: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	106, // 563: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	145, // 564: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	145, // 565: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	147, // 566: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	47,  // 567: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 568: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 569: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	152, // 570: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	155, // 571: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	157, // 572: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	160, // 573: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	162, // 574: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	165, // 575: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	47,  // 576: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	170, // 577: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	173, // 578: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	175, // 579: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	175, // 580: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	175, // 581: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	47,  // 582: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	47,  // 583: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	183, // 584: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	187, // 585: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	196, // 586: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	189, // 587: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	196, // 588: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	191, // 589: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	198, // 590: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	47,  // 591: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	200, // 592: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	47,  // 593: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	260, // 594: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	262, // 595: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	260, // 596: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	264, // 597: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	260, // 598: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	260, // 599: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	269, // 600: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	275, // 601: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	275, // 602: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	275, // 603: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	274, // 604: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	275, // 605: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	278, // 606: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	275, // 607: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	281, // 608: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	236, // 609: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	236, // 610: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	239, // 611: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	241, // 612: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	236, // 613: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	236, // 614: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	245, // 615: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	248, // 616: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	249, // 617: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	251, // 618: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	206, // 619: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	209, // 620: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	216, // 621: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	219, // 622: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	221, // 623: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	223, // 624: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	203, // 625: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	212, // 626: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	322, // 627: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	324, // 628: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	313, // 629: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 630: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 631: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 632: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 633: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	302, // 634: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	313, // 635: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 636: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 637: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 638: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 639: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 640: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 641: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	289, // 642: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	326, // 643: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	313, // 644: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	312, // 645: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	292, // 646: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	326, // 647: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	328, // 648: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	496, // [496:649] is the sub-list for method output_type
-	343, // [343:496] is the sub-list for method input_type
-	343, // [343:343] is the sub-list for extension type_name
-	343, // [343:343] is the sub-list for extension extendee
-	0,   // [0:343] is the sub-list for field type_name
+	343, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	343, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	343, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	342, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	100, // 146: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	342, // 147: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	104, // 148: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	343, // 149: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	342, // 150: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	103, // 151: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	343, // 152: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	342, // 153: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	343, // 154: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	342, // 155: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	342, // 156: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	111, // 157: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	342, // 158: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	113, // 159: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	112, // 160: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	343, // 161: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	342, // 162: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	343, // 163: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	131, // 164: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	342, // 165: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	131, // 166: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	343, // 167: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	343, // 168: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	130, // 169: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	130, // 170: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	342, // 171: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	342, // 172: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	342, // 173: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	343, // 174: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	342, // 175: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	342, // 176: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	342, // 177: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	343, // 178: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	133, // 179: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	187, // 180: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	342, // 181: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	132, // 182: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	132, // 183: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 184: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 185: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	343, // 186: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	342, // 187: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	342, // 188: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	342, // 189: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	144, // 190: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	144, // 191: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	342, // 192: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	144, // 193: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	148, // 194: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	343, // 195: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	155, // 196: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	342, // 197: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	341, // 198: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	160, // 199: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	342, // 200: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	145, // 201: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	58,  // 202: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	32,  // 203: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	169, // 204: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	52,  // 205: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	215, // 206: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	342, // 207: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	165, // 208: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	169, // 209: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	215, // 210: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	160, // 211: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	168, // 212: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	342, // 213: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	52,  // 214: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	173, // 215: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	178, // 216: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	178, // 217: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	342, // 218: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	179, // 219: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	180, // 220: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	342, // 221: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	342, // 222: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	186, // 223: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	342, // 224: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 225: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	342, // 226: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	130, // 227: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	194, // 228: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	342, // 229: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	342, // 230: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	130, // 231: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	342, // 232: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	209, // 233: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	206, // 234: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	342, // 235: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	342, // 236: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	209, // 237: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	206, // 238: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	342, // 239: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	212, // 240: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	342, // 241: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	342, // 242: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	216, // 243: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	215, // 244: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	342, // 245: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	342, // 246: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	219, // 247: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	206, // 248: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	206, // 249: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	221, // 250: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	226, // 251: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	221, // 252: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	226, // 253: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	343, // 254: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	228, // 255: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	229, // 256: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	230, // 257: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	231, // 258: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	232, // 259: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	233, // 260: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	234, // 261: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	227, // 262: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	236, // 263: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	227, // 264: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 265: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	235, // 266: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	235, // 267: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	227, // 268: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	249, // 269: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	236, // 270: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	254, // 271: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	256, // 272: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	206, // 273: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	342, // 274: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	255, // 275: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	342, // 276: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	258, // 277: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	259, // 278: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	342, // 279: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	342, // 280: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 281: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	343, // 282: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	343, // 283: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	342, // 284: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	342, // 285: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	342, // 286: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	257, // 287: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	257, // 288: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	272, // 289: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	259, // 290: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 291: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 292: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	343, // 293: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	343, // 294: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	343, // 295: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	343, // 296: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	342, // 297: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	260, // 298: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	343, // 299: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	260, // 300: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	284, // 301: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	285, // 302: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	286, // 303: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	343, // 304: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	284, // 305: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	343, // 306: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	292, // 307: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	342, // 308: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	342, // 309: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	284, // 310: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	343, // 311: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	302, // 312: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	305, // 313: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	316, // 314: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	287, // 315: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	343, // 316: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	131, // 317: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	286, // 318: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	316, // 319: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	316, // 320: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	342, // 321: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	342, // 322: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	342, // 323: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	287, // 324: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	317, // 325: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	318, // 326: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	319, // 327: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	321, // 328: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	311, // 329: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	342, // 330: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	320, // 331: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	342, // 332: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	322, // 333: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	322, // 334: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	287, // 335: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	334, // 336: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	285, // 337: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	332, // 338: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	331, // 339: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	333, // 340: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	285, // 341: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	292, // 342: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	296, // 343: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	342, // 344: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 345: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 346: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	36,  // 347: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 348: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 349: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 350: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 351: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 352: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	65,  // 353: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	45,  // 354: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	46,  // 355: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 356: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 357: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 358: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 359: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 360: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 361: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 362: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 363: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	53,  // 364: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	54,  // 365: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	56,  // 366: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	58,  // 367: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	59,  // 368: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	60,  // 369: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	72,  // 370: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	74,  // 371: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	76,  // 372: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	78,  // 373: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	80,  // 374: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	82,  // 375: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	86,  // 376: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 377: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	91,  // 378: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 379: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	89,  // 380: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	93,  // 381: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	95,  // 382: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 383: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	67,  // 384: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 385: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 386: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 387: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 388: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 389: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 390: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 391: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	97,  // 392: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	101, // 393: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	109, // 394: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	114, // 395: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	116, // 396: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	121, // 397: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	122, // 398: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	124, // 399: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	125, // 400: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	126, // 401: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	128, // 402: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	134, // 403: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	135, // 404: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	136, // 405: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	137, // 406: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	118, // 407: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	119, // 408: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	143, // 409: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	139, // 410: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	105, // 411: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	141, // 412: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	107, // 413: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	145, // 414: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	146, // 415: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	146, // 416: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	150, // 417: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	151, // 418: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	152, // 419: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	153, // 420: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	156, // 421: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	158, // 422: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	161, // 423: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	163, // 424: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	166, // 425: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	170, // 426: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	171, // 427: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	174, // 428: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	176, // 429: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	181, // 430: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	182, // 431: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	183, // 432: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	183, // 433: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	184, // 434: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	188, // 435: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	196, // 436: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	190, // 437: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	197, // 438: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	192, // 439: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	199, // 440: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	195, // 441: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	201, // 442: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	203, // 443: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	261, // 444: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	263, // 445: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	267, // 446: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	265, // 447: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	268, // 448: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	269, // 449: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	270, // 450: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	272, // 451: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	273, // 452: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	274, // 453: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	275, // 454: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	278, // 455: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	279, // 456: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	281, // 457: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	282, // 458: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	237, // 459: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	239, // 460: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	240, // 461: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	242, // 462: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	244, // 463: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	245, // 464: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	246, // 465: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	248, // 466: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	248, // 467: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	252, // 468: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	207, // 469: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	210, // 470: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	217, // 471: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	220, // 472: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	222, // 473: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	224, // 474: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	204, // 475: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	213, // 476: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	323, // 477: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	325, // 478: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	297, // 479: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	298, // 480: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	299, // 481: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	300, // 482: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	301, // 483: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	303, // 484: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	306, // 485: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	307, // 486: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	308, // 487: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	309, // 488: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	310, // 489: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	288, // 490: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	289, // 491: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	290, // 492: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	295, // 493: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	312, // 494: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	313, // 495: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	293, // 496: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	327, // 497: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	329, // 498: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	38,  // 499: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 500: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	37,  // 501: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 502: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	208, // 503: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	38,  // 504: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 505: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 506: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	66,  // 507: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	38,  // 508: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	47,  // 509: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	38,  // 510: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 511: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 512: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	38,  // 513: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 514: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 515: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 516: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	47,  // 517: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	55,  // 518: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 519: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	57,  // 520: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	55,  // 521: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	47,  // 522: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	61,  // 523: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	73,  // 524: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	75,  // 525: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	77,  // 526: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	75,  // 527: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	81,  // 528: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	83,  // 529: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	87,  // 530: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 531: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	92,  // 532: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	90,  // 533: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	90,  // 534: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	94,  // 535: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	96,  // 536: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 537: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	68,  // 538: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 539: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 540: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 541: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 542: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 543: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 544: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 545: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	98,  // 546: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	47,  // 547: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	110, // 548: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	115, // 549: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	117, // 550: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	47,  // 551: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	123, // 552: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	127, // 553: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 554: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 555: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	129, // 556: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	47,  // 557: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 558: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 559: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	138, // 560: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	120, // 561: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	120, // 562: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	47,  // 563: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	140, // 564: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	106, // 565: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	142, // 566: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	108, // 567: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	147, // 568: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	147, // 569: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	149, // 570: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	47,  // 571: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 572: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 573: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	154, // 574: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	157, // 575: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	159, // 576: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	162, // 577: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	164, // 578: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	167, // 579: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	47,  // 580: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	172, // 581: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	175, // 582: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	177, // 583: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 584: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 585: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	47,  // 586: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	47,  // 587: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	185, // 588: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	189, // 589: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	198, // 590: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	191, // 591: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	198, // 592: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	193, // 593: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	200, // 594: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	47,  // 595: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	202, // 596: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	47,  // 597: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	262, // 598: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	264, // 599: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	262, // 600: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	266, // 601: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	262, // 602: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	262, // 603: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	271, // 604: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	277, // 605: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	277, // 606: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	277, // 607: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	276, // 608: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	277, // 609: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	280, // 610: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	277, // 611: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	283, // 612: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	238, // 613: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	238, // 614: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	241, // 615: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	243, // 616: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	238, // 617: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	238, // 618: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	247, // 619: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	250, // 620: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	251, // 621: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	253, // 622: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	208, // 623: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	211, // 624: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	218, // 625: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	221, // 626: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	223, // 627: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	225, // 628: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	205, // 629: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	214, // 630: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	324, // 631: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	326, // 632: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	315, // 633: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 634: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 635: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 636: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 637: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	304, // 638: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	315, // 639: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 640: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 641: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 642: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 643: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 644: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 645: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	291, // 646: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	328, // 647: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	315, // 648: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	314, // 649: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	294, // 650: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	328, // 651: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	330, // 652: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	499, // [499:653] is the sub-list for method output_type
+	345, // [345:499] is the sub-list for method input_type
+	345, // [345:345] is the sub-list for extension type_name
+	345, // [345:345] is the sub-list for extension extendee
+	0,   // [0:345] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -29567,21 +29780,21 @@ func file_transport_vaultpb_vault_proto_init() {
 	file_transport_vaultpb_vault_proto_msgTypes[70].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[74].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[78].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[117].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[157].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[119].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[159].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[254].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[263].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[256].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[265].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   338,
+			NumMessages:   340,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -2225,6 +2225,7 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	Cluster_Status_FullMethodName            = "/conclave.vault.v1.Cluster/Status"
+	Cluster_AcknowledgeAlert_FullMethodName  = "/conclave.vault.v1.Cluster/AcknowledgeAlert"
 	Cluster_ListNodes_FullMethodName         = "/conclave.vault.v1.Cluster/ListNodes"
 	Cluster_CreateJoinToken_FullMethodName   = "/conclave.vault.v1.Cluster/CreateJoinToken"
 	Cluster_IssueCertificate_FullMethodName  = "/conclave.vault.v1.Cluster/IssueCertificate"
@@ -2255,6 +2256,8 @@ const (
 type ClusterClient interface {
 	// Status returns the state of the cluster and the status that each node reports.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
+	// AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
+	AcknowledgeAlert(ctx context.Context, in *AcknowledgeAlertRequest, opts ...grpc.CallOption) (*OrderReply, error)
 	// ListNodes lists the nodes of the cluster.
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesReply, error)
 	// CreateJoinToken creates a one-time token that lets a new node join the cluster.
@@ -2314,6 +2317,16 @@ func (c *clusterClient) Status(ctx context.Context, in *StatusRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
 	err := c.cc.Invoke(ctx, Cluster_Status_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) AcknowledgeAlert(ctx context.Context, in *AcknowledgeAlertRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Cluster_AcknowledgeAlert_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2537,6 +2550,8 @@ func (c *clusterClient) ConfirmClock(ctx context.Context, in *ConfirmClockReques
 type ClusterServer interface {
 	// Status returns the state of the cluster and the status that each node reports.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
+	// AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
+	AcknowledgeAlert(context.Context, *AcknowledgeAlertRequest) (*OrderReply, error)
 	// ListNodes lists the nodes of the cluster.
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesReply, error)
 	// CreateJoinToken creates a one-time token that lets a new node join the cluster.
@@ -2594,6 +2609,9 @@ type UnimplementedClusterServer struct{}
 
 func (UnimplementedClusterServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedClusterServer) AcknowledgeAlert(context.Context, *AcknowledgeAlertRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcknowledgeAlert not implemented")
 }
 func (UnimplementedClusterServer) ListNodes(context.Context, *ListNodesRequest) (*ListNodesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListNodes not implemented")
@@ -2690,6 +2708,24 @@ func _Cluster_Status_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Status(ctx, req.(*StatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_AcknowledgeAlert_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcknowledgeAlertRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).AcknowledgeAlert(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_AcknowledgeAlert_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).AcknowledgeAlert(ctx, req.(*AcknowledgeAlertRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3057,6 +3093,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _Cluster_Status_Handler,
+		},
+		{
+			MethodName: "AcknowledgeAlert",
+			Handler:    _Cluster_AcknowledgeAlert_Handler,
 		},
 		{
 			MethodName: "ListNodes",

@@ -28,6 +28,8 @@ type account struct {
 	dry       atomic.Bool // a refill got nothing; asked again after the next sweep
 	dead      atomic.Bool // forgotten: another one may have its place
 
+	caller atomic.Pointer[fsm.Actor] // who spent of a limit last
+
 	spentBefore, idle uint64 // of the sweeps: what was spent at the last one, and for how many it has been so
 }
 
@@ -47,6 +49,21 @@ func newAccount(id accountID) *account {
 	a := &account{id: id}
 	a.want.Store(a.least())
 	return a
+}
+
+// spentBy remembers the caller. It writes only when that is another one, so that a steady caller pays for one comparison.
+func (a *account) spentBy(who *fsm.Actor) {
+	if a.caller.Load() != who {
+		a.caller.Store(who)
+	}
+}
+
+// lastCaller is for reports of what was spent. It is empty below the feature level that takes it.
+func (a *account) lastCaller(s *fsm.State) fsm.Actor {
+	if who := a.caller.Load(); who != nil && s.Misuses().Recorded() {
+		return *who
+	}
+	return ""
 }
 
 func (a *account) least() uint64 {

@@ -122,6 +122,7 @@ func (g *Guard) charge(v verdict, bytes uint64) (charge, *account) {
 		if c.limit = g.spend(v.state, a, c.amount); c.limit == nil {
 			return c, a
 		}
+		a.spentBy(&v.req.Caller.ID)
 	}
 	if a := v.accounts.bound; a != nil {
 		if c.bound = g.spend(v.state, a, oneOperation); c.bound == nil {

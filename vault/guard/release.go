@@ -116,6 +116,7 @@ func (g *Guard) refused(ctx context.Context, req Request, err error) {
 	if !spent && !Forbids(err) && !denies(err) && !errors.Is(err, ErrNotForwarded) {
 		return
 	}
+	policy.NoteKey(ctx, req.Name, req.Version)
 	s := g.cfg.State()
 	e := g.blank(ctx, req, s)
 	e.KeyID, e.Version, e.Reason = string(req.Name), uint32(req.Version), usage.CallOf(ctx).Reason(err.Error())

@@ -65,7 +65,7 @@ func (g *Guard) reserve(ctx context.Context, a *account, need fsm.Amount) error 
 // ask says what this process has. A block of its own that it does not know, because the answer was lost, it gives back unspent; one
 // that has ended it has stopped spending before it says how much it spent.
 func (l *ledger) ask(s *fsm.State, a *account) fsm.ReserveUse {
-	ask := fsm.ReserveUse{Node: l.node, Boot: l.boot, Key: a.id.key, Version: a.id.version, Seq: a.seq}
+	ask := fsm.ReserveUse{Node: l.node, Boot: l.boot, Key: a.id.key, Version: a.id.version, Seq: a.seq, By: a.lastCaller(s)}
 	got, has := s.Ledger().HeldBlock(a.id.key, a.id.version, l.node, l.boot)
 	b := a.block.Load()
 	switch {

@@ -156,6 +156,8 @@ func (l *ledger) idle(s *fsm.State) []*account {
 			return true
 		case a.id.version != 0:
 			return a.idle >= idleBoundSweeps
+		case spent > 0 && s.Ledger().Unsettled(a.id.key): // the alert about the limit waits for this report
+			return true
 		default:
 			return a.idle >= idleSweeps || a.idle >= 1 && left(&b.reservedOperations, &b.spentOperations) == 0
 		}
@@ -194,7 +196,9 @@ func (g *Guard) giveBack(ctx context.Context, taken []*account, report func(cont
 		for _, a := range rest[:n] {
 			b := a.block.Load()
 			b.closed.Store(true)
-			blocks = append(blocks, fsm.UsedBlock{Key: a.id.key, Version: a.id.version, Opened: b.opened.Load(), Used: b.used()})
+			blocks = append(blocks, fsm.UsedBlock{
+				Key: a.id.key, Version: a.id.version, Opened: b.opened.Load(), Used: b.used(), By: a.lastCaller(g.cfg.State()),
+			})
 		}
 		err := report(ctx, fsm.ReturnUse{Node: g.ledger.node, Boot: g.ledger.boot, Blocks: blocks})
 		for _, a := range rest[:n] {

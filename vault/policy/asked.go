@@ -2,16 +2,50 @@ package policy
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Asked learns which action a call is, from the code that authorizes it. Metrics, traces and the usage log read it; no decision does.
-type Asked struct{ deed, read atomic.Pointer[fsm.Deed] }
+// Asked learns which action a call is, from the code that authorizes it. Metrics, traces, alerts and the usage log read it; no
+// decision does.
+type Asked struct {
+	deed, read atomic.Pointer[fsm.Deed]
+	key        atomic.Pointer[NotedKey]
+}
+
+// NotedKey is a key that a call has reached, and the versions that it was refused or warned about. Version 0 is the primary one.
+type NotedKey struct {
+	Name     fsm.KeyName
+	Versions []fsm.Version
+}
+
+// Key is nil unless NoteKey was called.
+func (a *Asked) Key() *NotedKey { return a.key.Load() }
+
+// NoteKey names the key of a call whose request does not, or the versions of it that stood in the way. It allocates, so it is not for
+// the path of an ordinary use.
+func NoteKey(ctx context.Context, name fsm.KeyName, versions ...fsm.Version) {
+	a, ok := ctx.Value(AskedKey{}).(*Asked)
+	if !ok {
+		return
+	}
+	if before := a.key.Load(); before != nil && before.Name == name {
+		versions = slices.Concat(before.Versions, versions)
+	}
+	a.key.Store(&NotedKey{name, versions})
+}
 
 // AskedKey is the key under which a call's context has its *Asked.
 type AskedKey struct{}
+
+// ForgetKey undoes NoteKey, for a call that has tried several versions and succeeded with one.
+func ForgetKey(ctx context.Context) {
+	if a, ok := ctx.Value(AskedKey{}).(*Asked); ok && a.key.Load() != nil {
+		a.key.Store(nil)
+	}
+}
 
 // Action is empty if the call did not come as far as its authorization.
 func (a *Asked) Action() fsm.Action {

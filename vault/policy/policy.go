@@ -14,6 +14,8 @@ import (
 var (
 	// ErrUnauthenticated: the credential is not one that the cluster knows and still honours.
 	ErrUnauthenticated = errors.New("the credential is not accepted")
+	// ErrRevoked is ErrUnauthenticated for a genuine credential that was revoked or denied, or whose key is compromised.
+	ErrRevoked = fmt.Errorf("%w", ErrUnauthenticated)
 	// ErrReconnect: a foreign authority's rule was recorded or replaced since the connection was made. Who calls is found out at its beginning only.
 	ErrReconnect = errors.New("the trusted CAs have changed since this connection was made: connect again")
 	// ErrDenied: the caller is known and may not. One text for "absent" and "forbidden", so that a stranger learns nothing.
@@ -273,21 +275,23 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 	case !known || (rec.Token != nil) != p.ByToken():
 		return "", fmt.Errorf("%w: serial %s is not recorded in this cluster; issue one with: conclave pki issue", ErrUnauthenticated, p.Serial)
 	case rec.RevokedAt != 0 && rec.Role == fsm.RoleForeign:
-		return "", fmt.Errorf("%w: your session was ended at index %d (%s); begin another with: conclave login", ErrUnauthenticated, rec.RevokedAt, rec.Reason)
+		return "", fmt.Errorf("%w: your session was ended at index %d (%s); begin another with: conclave login",
+			ErrRevoked, rec.RevokedAt, rec.Reason)
 	case rec.RevokedAt != 0 && rec.Token != nil:
-		return "", fmt.Errorf("%w: token %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
+		return "", fmt.Errorf("%w: token %s was revoked at index %d", ErrRevoked, p.Serial, rec.RevokedAt)
 	case rec.RevokedAt != 0:
-		return "", fmt.Errorf("%w: serial %s was revoked at index %d", ErrUnauthenticated, p.Serial, rec.RevokedAt)
+		return "", fmt.Errorf("%w: serial %s was revoked at index %d", ErrRevoked, p.Serial, rec.RevokedAt)
 	case !p.ID.Is(s.ClusterID(), rec.Role, rec.Name):
 		return "", fmt.Errorf("%w: serial %s was issued to somebody else", ErrUnauthenticated, p.Serial)
 	case s.Compromises().Stolen(p.Key) || rec.Token != nil && s.Compromises().Stolen(rec.Token.Terms.ClientKey):
 		return "", errStolen
 	case s.Compromises().Stolen(rec.Session().Signer):
-		return "", fmt.Errorf("%w: the provider's key that signed for your session is recorded as compromised here; when it has a new one: conclave login", ErrUnauthenticated)
+		return "", fmt.Errorf("%w: the provider's key that signed for your session is recorded as compromised here; "+
+			"when it has a new one: conclave login", ErrRevoked)
 	}
 	if a := s.Foreign().Vouching(p.ID); a != nil { // at feature level 1 a denial in another case ends no session
 		if d, denied := a.DeniesAlike(strings.TrimPrefix(p.ID.Name(), a.Name+"/")); denied {
-			return "", fmt.Errorf("%w: %s was denied at index %d; ask an administrator", ErrUnauthenticated, fsm.WhoOf(p.ID), d.Index)
+			return "", fmt.Errorf("%w: %s was denied at index %d; ask an administrator", ErrRevoked, fsm.WhoOf(p.ID), d.Index)
 		}
 		if rec.Session().GroupsUnknown && s.Access().DeniesGroupOf(a.Name) {
 			return "", fmt.Errorf("%w: %s", ErrUnauthenticated, a.UnknownGroups())
@@ -319,12 +323,13 @@ func vouched(s *fsm.State, p Principal) error {
 		if d.Serial != "" {
 			what = "--serial 0x" + d.Serial
 		}
-		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s %s --undo", ErrUnauthenticated, d.Index, by, what)
+		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s %s --undo",
+			ErrRevoked, d.Index, by, what)
 	}
 	return Unstolen(s, p)
 }
 
-var errStolen = fmt.Errorf("%w: the client's key is recorded as compromised here; get a credential for a new key", ErrUnauthenticated)
+var errStolen = fmt.Errorf("%w: the client's key is recorded as compromised here; get a credential for a new key", ErrRevoked)
 
 // Unstolen refuses a foreign client whose key, or that of an authority above him, is stolen: see fsm.Compromises.
 func Unstolen(s *fsm.State, p Principal) error {
@@ -337,7 +342,7 @@ func Unstolen(s *fsm.State, p Principal) error {
 	for text := range strings.SplitSeq(string(p.Above), "\n") {
 		if key, ok := fsm.ParseFingerprint(text); ok && s.Compromises().Stolen(key) {
 			return fmt.Errorf("%w: the key of a CA in the certificate's chain is recorded as compromised here (sha256:%s); get a certificate "+
-				"from a different chain", ErrUnauthenticated, key)
+				"from a different chain", ErrRevoked, key)
 		}
 	}
 	return nil

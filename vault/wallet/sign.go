@@ -106,7 +106,8 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 	policy.Note(ctx, fsm.OpSignTransfer)
 	for range maxTries {
 		var j job
-		if j, err = k.admit(ctx, c, r); err != nil {
+		j, err = k.admit(ctx, c, r)
+		if k.noteSender(ctx, r, j); err != nil {
 			if refused, is := errors.AsType[*control.Refused](err); is && j.use.Name != "" && refused.Code != fsm.CodeInvalid {
 				k.guard.RecordRefusal(ctx, j.use, err)
 			}
@@ -160,6 +161,7 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 		return Explanation{}, err
 	}
 	j, err := k.prepare(s, c, fsm.ReadKey, r)
+	k.noteSender(ctx, r, j)
 	if never, is := errors.AsType[*control.Refused](err); is {
 		return Explanation{Refusal: never.Message, Index: s.Applied()}, nil
 	}

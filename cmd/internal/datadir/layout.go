@@ -50,6 +50,8 @@ const (
 	ArchiveFile = "archive.json"
 	// AlertsFile has the alerts that the receivers were told of.
 	AlertsFile = "alerts.json"
+	// AnnouncedFile has the same for events of misuse: their kinds and ids, and no names.
+	AnnouncedFile = "announced.json"
 )
 
 // FeedFile names the file that says how far a receiver of the logs has got.

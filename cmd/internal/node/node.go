@@ -370,6 +370,7 @@ func (n *node) serve(ctx context.Context) error {
 	archiving := start("archive", n.runArchiver)
 	lookout := start("epochs", n.watchEpochs)
 	alerts := start("alerts", n.alerts.Run)
+	events := start("events", n.announceEvents)
 	api := start("api", func(ctx context.Context) error {
 		n.shown.wait(ctx)
 		return n.api.Run(ctx)
@@ -384,7 +385,9 @@ func (n *node) serve(ctx context.Context) error {
 	case reason = <-failed:
 	case reason = <-n.fatal:
 	}
-	for _, p := range []*part{api, health, status, alerts, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk} {
+	for _, p := range []*part{
+		api, health, status, alerts, events, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk,
+	} {
 		reason = errors.Join(reason, p.stop())
 	}
 	return reason

@@ -348,6 +348,20 @@ groups:
           summary: "Requests have waited for approval for an hour."
           description: "Run conclave request list."
 
+      - alert: ConclaveMisuse
+        expr: count_values by (job) ("raised", max by (job) (conclave_alert_event_timestamp_seconds{severity="critical"}) > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "An event of misuse is open."
+          description: "Run conclave alerts as an administrator, an auditor or a security officer."
+
+      - alert: ConclaveMisuseWarning
+        expr: count_values by (job) ("raised", max by (job) (conclave_alert_event_timestamp_seconds{severity="warning"}) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "An event of misuse is open."
+          description: "Run conclave alerts as an administrator, an auditor or a security officer."
+
       - alert: ConclaveUsageLogSummarised
         expr: conclave_alert{name="usage-log-summarised"} == 1
         labels: {severity: warning}

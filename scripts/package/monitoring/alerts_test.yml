@@ -373,3 +373,26 @@ tests:
           - {labels: '{alertname="ConclaveKmipClientsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
+
+  - name: each event of misuse is an alert of its own, until it is acknowledged
+    interval: 1m
+    input_series:
+      - {series: 'conclave_alert_event_timestamp_seconds{job="conclave", instance="n1", severity="critical"}', values: 0 50.5 110.25 0}
+      - {series: 'conclave_alert_event_timestamp_seconds{job="conclave", instance="n2", severity="critical"}', values: 0 50.5 50.5 0}
+      - {series: 'conclave_alert_event_timestamp_seconds{job="conclave", instance="n1", severity="warning"}', values: 0 0 0 170}
+    promql_expr_test:
+      - expr: count by (alertname, raised) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname, raised) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ConclaveMisuse", raised="50.5"}', value: 1}
+      - expr: count by (alertname, raised) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="ConclaveMisuse", raised="110.25"}', value: 1}
+      - expr: count by (alertname, raised) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="ConclaveMisuseWarning", raised="170"}', value: 1}

@@ -198,7 +198,19 @@ var promRules = []promRule{
 	{name: "ConclaveApprovalsWaiting", of: []string{"approvals-waiting"}, wait: time.Hour,
 		summary:     `Requests have waited for approval for an hour.`,
 		description: `Run conclave request list.`},
+	eventsRule("ConclaveMisuse", Critical),
+	eventsRule("ConclaveMisuseWarning", Warning),
 }
+
+// eventsRule has the time of the latest event as a label, so that each event is a new alert for Alertmanager.
+func eventsRule(name, severity string) promRule {
+	return promRule{name: name, severity: severity,
+		expr:        fmt.Sprintf(`count_values by (job) ("raised", max by (job) (%s{severity=%q}) > 0)`, eventTime, severity),
+		summary:     "An event of misuse is open.",
+		description: "Run conclave alerts as an administrator, an auditor or a security officer."}
+}
+
+const eventTime = "conclave_alert_event_timestamp_seconds"
 
 // PrometheusRules returns the contents of alerts.yml.
 func PrometheusRules() string {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -16,13 +17,19 @@ import (
 
 func alertsCommand(e *cli.Env) *cobra.Command {
 	var critical bool
+	var handled []string
 	c := &cobra.Command{
 		Use: "alerts", Short: "Show what needs attention, and what to do", Args: cobra.NoArgs,
 		Long: `Show the alerts that you may see, from all nodes. Each says what is wrong, why it matters, and which command to run next.
 This works while the cluster is sealed or has no quorum. See: conclave help alerts.
 
+An event of misuse stays until somebody acknowledges it. You never see an event that you have caused.
+
 Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds. Notices are listed, but do not change the exit code.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if cmd.Flags().Changed("acknowledge") {
+				return acknowledge(cmd.Context(), e, c, handled)
+			}
 			reply, notices, err := advice.Status(cmd.Context(), c)
 			if err != nil {
 				return err
@@ -47,6 +54,10 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 					head += ", since " + a.GetSince().AsTime().Format("2006-01-02 15:04 MST")
 				}
 				texts = append(texts, fmt.Sprintf("%s\n  what: %s\n  why:  %s\n  next: %s\n", quote.Line(head), quote.Line(a.GetWhat()), quote.Line(a.GetWhy()), quote.Line(a.GetNext())))
+				texts[len(texts)-1] += acknowledgeLine(a)
+			}
+			if level := reply.GetFeatureLevel(); level > 0 && level < 3 {
+				e.Say("note: misuse raises no alert below feature level 3, and the cluster is at level %d; see: conclave help upgrade", level)
 			}
 			listed := cli.Message((&vaultpb.StatusReply{Alerts: notices}).ProtoReflect()).Get("alerts")
 			err = e.PrintText(cli.Object{{Name: "alerts", Value: cli.Message(reply.ProtoReflect()).Get("alerts")}, {Name: "notices", Value: listed}}, strings.Join(texts, "\n"))
@@ -57,6 +68,8 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 		}),
 	}
 	c.Flags().BoolVar(&critical, "critical", false, "only critical alerts, which justify paging someone")
+	listflag.Var(c.Flags(), &handled, "acknowledge", "close the event with this `id`, and list nothing; repeatable")
+	c.MarkFlagsMutuallyExclusive("critical", "acknowledge")
 	return c
 }
 
@@ -67,7 +80,9 @@ func alertsLine(alerts []*vaultpb.Alert) string {
 	}
 	var names []string
 	for _, a := range alerts {
-		names = append(names, quote.Line(a.GetName()))
+		if name := quote.Line(a.GetName()); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
 	}
-	return "alerts: " + strings.Join(slices.Compact(names), ", ") + "; see: conclave alerts"
+	return "alerts: " + strings.Join(names, ", ") + "; see: conclave alerts"
 }

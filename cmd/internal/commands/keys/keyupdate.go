@@ -25,6 +25,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	var unlink []string
 	var owner string
 	var users userChange
+	var decoy bool
 	c := keyArg(e, "update", "Change a key's labels, description, purpose, links, owner and schedule", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
@@ -42,6 +43,9 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 		}
 		if cmd.Flags().Changed("owner") {
 			req.Owner = &owner
+		}
+		if cmd.Flags().Changed("decoy") {
+			req.Decoy = &decoy
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
 		var reply *vaultpb.KeyReply
@@ -66,6 +70,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	s.StringVar(&owner, "owner", "", "identity responsible for the key, for example bob or administrator/ada")
 	versionFlag(e, c, &req.Version, "key version whose dates to change; 0 means the primary version")
 	s.BoolVar(&req.NeverExportable, "never-exportable", false, "forbid all future exports of the key; this cannot be undone")
+	s.BoolVar(&decoy, "decoy", false, "raise an alert when anyone touches the key; --decoy=false removes the mark")
 	s.Uint64Var(&req.Revision, "if-revision", 0, "only if the key is still at this revision (key get shows it)")
 	e.CompleteFlag(c, "add-user", cli.UserNames)
 	e.CompleteFlag(c, "remove-user", cli.UsersOfKey)

@@ -1,0 +1,86 @@
+package pipeline
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/misuse"
+)
+
+// observeMisuse shows an answered call to the monitor. err is the handler's own. Every protocol and every item of a batch comes here,
+// so an allowed use pays for two loads, and for one lookup while a key is marked as a decoy.
+func (d *door) observeMisuse(c *call, r *request, err error) {
+	if d.misuse == nil {
+		return
+	}
+	s, noted := d.state(), c.asked.Key()
+	if err == nil && noted == nil && (!s.Misuses().AnyDecoy() || !s.Misuses().Decoy(r.key(s))) {
+		return
+	}
+	v := cmp.Or(c.holder, r.visitor)
+	seen := misuse.Call{
+		Caller: v.who, Rejected: v.err, Action: cmp.Or(d.methods[r.method].Action, c.asked.Action()), Method: path.Base(r.method),
+		Address: v.address, Err: err,
+	}
+	if who, err := v.principal(); err == nil { // grants may depend on its address and time
+		seen.Caller = who
+	}
+	if v.revoked || v.secret != nil && v.name != "" {
+		seen.Token = v.serial
+	}
+	if namesKey(r.method) {
+		seen.Key = r.key(s)
+	}
+	if noted != nil && (seen.Key == "" || seen.Key == noted.Name) {
+		seen.Key, seen.Versions = noted.Name, noted.Versions
+	}
+	switch m := r.message.(type) {
+	case *vaultpb.RevokeCertificateRequest:
+		seen.Revocation = fsm.RequestID(m.GetRequestId())
+	case *vaultpb.RevokeTokenRequest:
+		seen.Revocation = fsm.RequestID(m.GetRequestId())
+	}
+	d.misuse.Observe(seen)
+}
+
+// key is the name of the key that a request is about, if namesKey. Some requests give its id.
+func (r *request) key(s *fsm.State) fsm.KeyName {
+	var id string
+	switch m := r.message.(type) {
+	case *vaultpb.ResolveKeyRequest:
+		id = m.GetId()
+	case *vaultpb.ObjectRequest, *vaultpb.UpdateObjectRequest, *vaultpb.ChangeObjectRequest:
+		id = r.subject
+	case *vaultpb.CreateObjectRequest:
+		id = m.GetReplaces()
+	case *vaultpb.IssueX509Request:
+		return r.orDecoy(s, m.GetKey())
+	case *vaultpb.IssueAuthorityRequest:
+		return r.orDecoy(s, m.GetKey())
+	default:
+		return fsm.KeyName(r.subject)
+	}
+	if k := s.KeyRecordByID(fsm.KeyID(id)); k != nil {
+		return k.Name
+	}
+	return fsm.KeyName(r.subject)
+}
+
+// orDecoy prefers the key that is to be certified to its issuer, if it is a decoy.
+func (r *request) orDecoy(s *fsm.State, certified string) fsm.KeyName {
+	if name := fsm.KeyName(certified); s.Misuses().Decoy(name) {
+		return name
+	}
+	return fsm.KeyName(r.subject)
+}
+
+// namesKey reports whether the subject of a method's request is a key, and not a class, a client or a group of the same name.
+func namesKey(method string) bool {
+	service := path.Dir(method)
+	return slices.Contains([]string{"Keys", "Crypto", "Objects", "Wallets", "Issuers"}, service[strings.LastIndexByte(service, '.')+1:]) ||
+		method == vaultpb.Log_ProveKey_FullMethodName || method == vaultpb.Access_AnalyseIncident_FullMethodName
+}

@@ -1,0 +1,144 @@
+package misuse
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+)
+
+// How often a node writes. After a burst, a new record waits for newEvery at most, which leaves time to tell the receivers within ten
+// seconds. Attempts that only raise a count wait for repeatEvery.
+const (
+	pause                    = 500 * time.Millisecond
+	newBurst, newEvery       = 10, 4 * time.Second
+	repeatBurst, repeatEvery = 3, time.Minute
+	// reportTime bounds one try. It is short, because a node that stops makes a last one.
+	reportTime = 2 * time.Second
+)
+
+// Monitor collects the attempts that one node sees, and reports them to the cluster.
+type Monitor struct {
+	plane        *control.Plane
+	news, repeat *rate.Limiter
+	wake         chan struct{}
+
+	mu      sync.Mutex
+	pending map[fsm.MisuseKind]map[string]*fsm.Misuse // by slot
+}
+
+// New makes a monitor and starts nothing.
+func New(plane *control.Plane) *Monitor {
+	m := &Monitor{
+		plane: plane, news: rate.NewLimiter(rate.Every(newEvery), newBurst), repeat: rate.NewLimiter(rate.Every(repeatEvery), repeatBurst),
+		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{},
+	}
+	for _, kind := range fsm.MisuseKinds() {
+		m.pending[kind] = map[string]*fsm.Misuse{}
+	}
+	return m
+}
+
+func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	pending := m.pending[seen.Kind]
+	seen = seen.Fit(maps.Values(pending)).Cleaned()
+	slot := seen.Slot()
+	if before := pending[slot]; before != nil && !s.Misuses().Settled(*before) {
+		seen = before.With(seen)
+	}
+	pending[slot] = &seen
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run reports until ctx ends, and then once more. What cannot be committed, as without a quorum, stays in memory and is tried again.
+func (m *Monitor) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-m.wake:
+			for waits := true; waits && ctx.Err() == nil; {
+				waits = m.report(ctx, m.mayWrite)
+				select {
+				case <-time.After(pause):
+				case <-ctx.Done():
+				}
+			}
+		case <-ctx.Done():
+			m.report(ctx, func(bool) bool { return true })
+			return ctx.Err()
+		}
+	}
+}
+
+func (m *Monitor) mayWrite(anyNew bool) bool {
+	if anyNew {
+		return m.news.Allow()
+	}
+	return m.repeat.Allow()
+}
+
+// report writes one entry if may allows it, and returns whether anything may still wait. The end of ctx does not interrupt it.
+func (m *Monitor) report(ctx context.Context, may func(anyNew bool) bool) (waits bool) {
+	batch, waits := m.take(m.plane.State(), may)
+	if len(batch) == 0 {
+		return waits
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.plane.Patience(reportTime, control.ConnectTrips))
+	defer cancel()
+	err := m.plane.Tell(ctx, fsm.ReportMisuse{Node: m.plane.Node, Seen: batch})
+	if _, final := errors.AsType[*control.Refused](err); final {
+		m.plane.Logger.Error("a report of misuse was refused, so it raises no alert", "err", err)
+	} else if err != nil {
+		m.plane.Logger.Debug("a report of misuse is not committed yet", "err", err)
+		for _, seen := range batch {
+			m.add(m.plane.State(), seen)
+		}
+	}
+	return true
+}
+
+// take removes the attempts for one entry: first those that open a record, and among them the critical kinds.
+func (m *Monitor) take(s *fsm.State, may func(anyNew bool) bool) (batch []fsm.Misuse, waits bool) {
+	var all, fresh, repeats []fsm.Misuse
+	m.mu.Lock()
+	for _, kind := range fsm.MisuseKinds() {
+		maps.DeleteFunc(m.pending[kind], func(_ string, seen *fsm.Misuse) bool { return s.Misuses().Settled(*seen) })
+		first := len(all)
+		for _, seen := range m.pending[kind] {
+			all = append(all, *seen)
+		}
+		slices.SortFunc(all[first:], func(a, b fsm.Misuse) int { return cmp.Compare(a.First, b.First) })
+	}
+	m.mu.Unlock() // callers must not wait for the comparisons with the state
+	for _, seen := range all {
+		if s.Misuses().Repeats(seen) {
+			repeats = append(repeats, seen)
+		} else {
+			fresh = append(fresh, seen)
+		}
+	}
+	if len(all) == 0 || !may(len(fresh) > 0) {
+		return nil, len(all) > 0
+	}
+	batch = slices.Concat(fresh, repeats)[:min(len(all), fsm.MaxReportedMisuses)]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := range batch {
+		pending, slot := m.pending[batch[i].Kind], batch[i].Slot()
+		batch[i] = *pending[slot] // with what was added meanwhile; only this goroutine removes
+		delete(pending, slot)
+	}
+	return batch, true
+}
