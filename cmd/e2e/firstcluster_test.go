@@ -184,6 +184,9 @@ func TestTheFirstClusterTakesTwelveCommands(t *testing.T) {
 			if found, _ := filepath.Glob(filepath.Join(n.dir, "node-backups", "*.backup")); len(found) == 0 {
 				return fmt.Errorf("%s has none", n.id)
 			}
+			if found, _ := filepath.Glob(filepath.Join(n.dir, "node-backups", "archive", "*", "log", "*.seg")); len(found) == 0 {
+				return fmt.Errorf("%s has archived nothing", n.id)
+			}
 		}
 		return nil
 	})

@@ -12,6 +12,7 @@ type Draft struct {
 	Node, Datacenter            string
 	Witness                     bool
 	DataDir, PINFile, BackupDir string
+	ArchiveDir                  string
 	API, Cluster, Gossip        Endpoint
 	APINames                    []string
 	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.

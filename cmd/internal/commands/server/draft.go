@@ -30,7 +30,8 @@ const (
 
 // draftHelp explains draftFlags in a command's help.
 const draftHelp = "If the settings file does not exist, it is written from the flags and from this machine's defaults, with daily " +
-	"backups. For " + packagedConfig + ", the paths are those of the systemd unit. For any other file, they are next to that file."
+	"backups and an archive of the logs. For " + packagedConfig + ", the paths are those of the systemd unit. For any other file, they " +
+	"are next to that file."
 
 // draftFlags are the flags of a command that sets up a node, and writes its settings file if there is none.
 type draftFlags struct {
@@ -49,7 +50,7 @@ func (d *draftFlags) register(cmd *cobra.Command) {
 	f.StringVar(&d.values.Datacenter, "datacenter", "dc1", "`name` of the node's failure domain")
 	f.StringVar(&d.values.DataDir, "data-dir", "", "`directory` for the node's data")
 	f.StringVar(&d.values.PINFile, "pin-file", "", "`file` for the PIN of the HSM token, outside the data directory")
-	f.StringVar(&d.values.BackupDir, "backup-dir", "", "`directory` for daily backups, outside the data directory")
+	f.StringVar(&d.values.BackupDir, "backup-dir", "", "`directory` for daily backups and the archive, outside the data directory")
 	f.StringVar(&d.values.Module, "pkcs11-module", "", "`path` of a PKCS #11 library, to use a device instead of the embedded token")
 	f.StringVar(&d.values.Token, "pkcs11-token", "", "`label` of the token on that device")
 	listflag.Var(f, &d.values.APINames, "api-names", "further DNS `names` and IPs for the node's certificate, such as a load balancer's")
@@ -89,7 +90,7 @@ func (d *draftFlags) load(cmd *cobra.Command) (config.Config, error) {
 	}
 	cfg, err := loadOwn(cmd, d.path())
 	if err == nil && d.written && cfg.Backup.Wanted() {
-		err = os.MkdirAll(cfg.Backup.Directory, 0o700)
+		err = os.MkdirAll(cfg.Archive.Directory, 0o700) // it is in that of the backups
 	}
 	if err != nil {
 		return cfg, d.discard(err)
@@ -116,7 +117,7 @@ func (d *draftFlags) announce(cmd *cobra.Command, cfg config.Config) {
 	cmd.PrintErrf("Settings were written to %s:\n  node     %s\n  clients  %s\n  cluster  %s\n  data     %s\n",
 		d.path(), cfg.Node, cfg.API.Advertise, cfg.Cluster.Advertise, cfg.DataDir)
 	if cfg.Backup.Wanted() {
-		cmd.PrintErrf("  backups  %s, daily\n", cfg.Backup.Directory)
+		cmd.PrintErrf("  backups  %s, daily\n  archive  %s\n", cfg.Backup.Directory, cfg.Archive.Directory)
 	}
 	if !d.packaged() {
 		return
@@ -219,6 +220,8 @@ func (d *draftFlags) fillPaths(v *config.Draft) (err error) {
 		v.BackupDir = ""
 	case within(v.DataDir, v.BackupDir):
 		return cli.BadArgument("the backups would be in the data directory, and be lost with it", "another --backup-dir or --data-dir")
+	default: // one mount, and one line of the systemd unit, serve both
+		v.ArchiveDir = filepath.Join(v.BackupDir, "archive")
 	}
 	return nil
 }

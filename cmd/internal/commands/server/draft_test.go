@@ -57,7 +57,10 @@ func TestDraftedSettings(t *testing.T) {
 		if cfg.Node != "null" || cfg.HSM.PIN.File != filepath.Join(dir, "n1.pin") || !strings.HasPrefix(cfg.API.Advertise, "[::1]:") {
 			t.Errorf("%+v", cfg)
 		}
-		_, err = os.Stat(cfg.Backup.Directory)
+		if cfg.Archive.Directory != filepath.Join(cfg.Backup.Directory, "archive") {
+			t.Errorf("the archive is in %q", cfg.Archive.Directory)
+		}
+		_, err = os.Stat(cfg.Archive.Directory)
 		must(t, err)
 	}
 	if _, err := load("--datacenter", "other"); err == nil || !strings.Contains(err.Error(), "no effect") {
