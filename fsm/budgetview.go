@@ -15,6 +15,8 @@ type Uses struct {
 	Holders         []UseHolder
 	// Since and Renewed are the present window's beginning and end; zero if the limit has no period.
 	Since, Renewed Time
+	// Held: see Ledger.Unaccounted.
+	Held bool
 	// KnownSince is since when uses are recorded. Before it nobody knows.
 	KnownSince Time
 	Versions   []VersionUses // those that were used
@@ -41,7 +43,7 @@ func (l Ledger) Uses(k Key) Uses {
 		return Uses{} // forgotten; the usage logs of the nodes have them
 	}
 	u := l.current(&k)
-	v := Uses{Limit: l.Limit(&k), KnownSince: l.state.ledger.Since}
+	v := Uses{Limit: l.Limit(&k), KnownSince: l.state.ledger.Since, Held: l.Unaccounted(&k)}
 	if k.CreatedAt.After(v.KnownSince) && !v.KnownSince.IsZero() {
 		v.KnownSince = k.CreatedAt
 	}

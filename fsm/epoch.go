@@ -329,6 +329,8 @@ type ReleaseKeys struct {
 	Label  Label   `cbor:"3,keyasint,omitzero"`
 	All    bool    `cbor:"4,keyasint,omitempty"`
 	Reason string  `cbor:"5,keyasint,omitempty"`
+	// Limits releases the usage limits of those keys instead: see Ledger.Unaccounted.
+	Limits bool `cbor:"6,keyasint,omitempty" level:"3"`
 }
 
 func (c ReleaseKeys) key() KeyName { return c.Name }
@@ -348,7 +350,7 @@ func (c ReleaseKeys) basis(s *State) any {
 	sum, chosen := sha256.New(), Selector{Class: c.Class, Label: c.Label}
 	if chosen != (Selector{}) {
 		s.scanKeys(func(_ KeyName, k *Key) bool {
-			if chosen.Chooses(k) && s.cluster.Hold.Holds(k) {
+			if chosen.Chooses(k) && (!c.Limits && s.cluster.Hold.Holds(k) || c.Limits && s.Ledger().Unaccounted(k)) {
 				sum.Write([]byte(k.ID))
 			}
 			return true
@@ -379,6 +381,9 @@ var errNoAdministrator = refuse(CodeConflict, "keys cannot be released until cus
 func (c ReleaseKeys) apply(x *execution) error {
 	if err := c.check(x); err != nil {
 		return err
+	}
+	if c.Limits {
+		return c.releaseLimits(x)
 	}
 	if err := x.demandIf(true, x.deed.Approval); err != nil {
 		return err
@@ -418,10 +423,11 @@ func (c ReleaseKeys) check(x *execution) error {
 	switch {
 	case named != 1:
 		return invalid("a release must select one key, a class, a label or all keys")
-	case h == nil:
+	case h == nil && !c.Limits:
 		return refuse(CodeConflict, "no key is held: there is nothing to release")
 	case x.unwatched():
 		return errNoAdministrator
+	case c.Limits: // the rest is about the hold of keys
 	case h.Named && c.Name == "" && x.state.firstHeldByName() != "":
 		return refuse(CodeConflict, "the only held keys are those whose restrictions could not be replayed, such as %s: "+
 			"repeat the restrictions in the log (conclave log list --action key.hold), then release each key by name", x.state.firstHeldByName())

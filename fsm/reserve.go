@@ -139,6 +139,9 @@ func (c ReserveUse) exhausted(x *execution, k *Key, limit UseLimit) error {
 			"(2^32, NIST SP 800-38D §8.3): rotate it (conclave key rotate)", k.Name, c.Version)
 	}
 	renewal := "raise it (conclave key limit)"
+	if x.state.FeatureLevel() >= presumedLevel && x.state.Ledger().Unaccounted(k) {
+		renewal = fmt.Sprintf("release it, since it is held after a restore or recovery (conclave key release %s --limits)", k.Name)
+	}
 	if limit.Per != 0 {
 		renewal = "it is renewed at " + stamp(limit.renewal(x.state.now)) + ", or " + renewal
 	}

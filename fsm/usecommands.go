@@ -44,7 +44,7 @@ func (c SetBudget) apply(x *execution) error {
 		return class.errWithoutQuorum()
 	}
 	old := x.state.Ledger().Limit(&k)
-	u := x.state.Ledger().current(&k).withLimit(x, &k, c.Limit)
+	u := x.usesOf(&k).withLimit(x, &k, c.Limit)
 	limit := x.state.Ledger().limitIn(&k, c.Limit)
 	if x.alone && !old.permits(limit) {
 		return refuse(CodeConflict, "%s allows something that %s does not, and a restore repeats only what takes rights away", limit, old)
@@ -59,6 +59,9 @@ func (c SetBudget) apply(x *execution) error {
 	}
 	if limit.None() {
 		u.Limited = UseAccount{} // what was spent of no limit is not known
+	}
+	if !limit.reachedBy(u.Limited.Spent) {
+		u.Presumed = Amount{} // the new limit was chosen with it, so a later release must not add to that
 	}
 	if u.Window = limit.window(x.state.now); !x.alone {
 		u.LimitSet = x.state.now
@@ -89,9 +92,9 @@ func (u Use) withLimit(x *execution, k *Key, limit UseLimit) Use {
 	case x.state.Ledger().classLimit(k).None():
 		u.Class = Spending{}
 	case has && !had:
-		u.Class = Spending{Window: u.Window, Spent: u.Limited.Spent}
+		u.Class = Spending{Window: u.Window, Spent: u.Limited.Spent, Presumed: u.Presumed}
 	case had && !has:
-		u.Window, u.Limited.Spent, u.Class = u.Class.Window, u.Class.Spent, Spending{}
+		u.Window, u.Limited.Spent, u.Presumed, u.Class = u.Class.Window, u.Class.Spent, u.Class.Presumed, Spending{}
 	}
 	return u
 }
@@ -108,7 +111,7 @@ func (k *Key) checkOwnBudget(x *execution, own UseLimit) error {
 // voidUses ends what nodes have in reserve of the limit of a key that moves to another class. The move is a restriction.
 func (k *Key) voidUses(x *execution) {
 	if x.state.Ledger().Record(k.ID) != nil {
-		u := x.state.Ledger().current(k)
+		u := x.usesOf(k)
 		u.Limited = u.Limited.voided(x.index)
 		u.put(x.state, k.ID)
 	}

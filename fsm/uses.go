@@ -13,14 +13,19 @@ type Use struct {
 	Limited  UseAccount   `cbor:"3,keyasint,omitzero"`  // against the limit in force
 	Class    Spending     `cbor:"4,keyasint,omitzero"`  // against the class's budget, while the key has a limit of its own; its blocks are those of Limited
 	Versions []VersionUse `cbor:"5,keyasint,omitempty"` // ascending, those that were used
-	// LimitSet is when an administrator last set Limit. Whoever does knows what was spent before: see unaccounted.
+	// LimitSet is when an administrator last set Limit. Whoever does knows what was spent before: see presume.
 	LimitSet Time `cbor:"6,keyasint,omitempty"`
+	// Presumed is the part of Limited.Spent that is not known to be spent, and Released is when that was last taken back.
+	Presumed Amount `cbor:"7,keyasint,omitzero" level:"3"`
+	Released Time   `cbor:"8,keyasint,omitempty" level:"3"`
 }
 
 // Spending is what was spent in a window.
 type Spending struct {
 	Window Time   `cbor:"1,keyasint,omitempty"` // its beginning
 	Spent  Amount `cbor:"2,keyasint,omitzero"`
+
+	Presumed Amount `cbor:"3,keyasint,omitzero" level:"3"` // as in Use
 }
 
 // VersionUse is what is known of the uses of a version.
@@ -142,7 +147,10 @@ func (l Ledger) spendable(b UseBlock) bool {
 
 // current is the record of a key as it is now: in a new window nothing is spent, but all that is in hand counts in it too, because nobody knows yet
 // when that was or will be spent.
-func (l Ledger) current(k *Key) Use {
+func (l Ledger) current(k *Key) Use { return l.rolled(k, true) }
+
+// rolled is current, with or without a new presumption about lost entries.
+func (l Ledger) rolled(k *Key, presumes bool) Use {
 	var u Use
 	if old := l.Record(k.ID); old != nil {
 		u = *old
@@ -151,33 +159,26 @@ func (l Ledger) current(k *Key) Use {
 		if start := class.window(l.state.now); start > u.Class.Window {
 			u.Class = Spending{Window: start}
 		}
-		u.Class.Spent = u.Class.Spent.max(l.unaccounted(k, class, u.Class.Window))
+		if presumes {
+			l.presume(k, &u, class, u.Class.Window, &u.Class.Spent, &u.Class.Presumed)
+		}
 	}
 	limit := l.limitIn(k, u.Limit)
 	if start := limit.window(l.state.now); start > u.Window {
 		u.Window = start
 		l.roll(k, &u)
 	}
-	if u.LimitSet.Before(l.state.cluster.Unaccounted) {
-		u.Limited.Spent = u.Limited.Spent.max(l.unaccounted(k, limit, u.Window))
+	if presumes && u.LimitSet.Before(l.state.cluster.Unaccounted) {
+		l.presume(k, &u, limit, u.Window, &u.Limited.Spent, &u.Presumed)
 	}
 	return u
-}
-
-// unaccounted is all of a limit whose present window began before the cluster lost its latest entries: what was spent in it is not known. A limit for a key's life has no
-// next window: it waits until an administrator sets one again, which helps with any limit of the key's own.
-func (l Ledger) unaccounted(k *Key, limit UseLimit, window Time) Amount {
-	if lost := l.state.cluster.Unaccounted; limit.None() || !k.CreatedAt.Before(lost) || !window.Before(lost) {
-		return Amount{}
-	}
-	return limit.Amount
 }
 
 // roll begins a window. Blocks that nobody can be spending any more are dropped; what was left of them may have been spent in this window,
 // because it can have begun before they ended, so it counts in it as spent, unless it is known that it cannot.
 func (l Ledger) roll(k *Key, u *Use) {
 	var lost Amount
-	u.Limited.Spent = Amount{}
+	u.Limited.Spent, u.Presumed = Amount{}, Amount{}
 	u.Limited.Blocks = slices.DeleteFunc(slices.Clone(u.Limited.Blocks), func(b UseBlock) bool {
 		if l.spendable(b) {
 			return false
@@ -237,6 +238,9 @@ func (u Use) put(s *State, of KeyID) {
 	u.Key = of
 	if s.FeatureLevel() >= 2 && len(u.Limited.Blocks) == 0 {
 		u.Limited.Blocks = nil // a snapshot does not always tell an empty list from none, and the digest would
+	}
+	if s.FeatureLevel() < presumedLevel {
+		u.Presumed, u.Class.Presumed = Amount{}, Amount{}
 	}
 	s.uses.set(&u)
 	u.noteWear(s)

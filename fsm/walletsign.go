@@ -25,6 +25,11 @@ type SignTransfer struct {
 	Terms Terms `cbor:"10,keyasint,omitzero"`
 }
 
+// ConsumedNonce is what a transaction with a nonce has in Consumes.
+func ConsumedNonce(chain uint64, sender string, nonce uint64) string {
+	return formatUint(chain) + "/" + sender + "/" + formatUint(nonce)
+}
+
 // SignRescue is SignTransfer for a wallet that is compromised or deactivated.
 type SignRescue SignTransfer
 
@@ -172,6 +177,9 @@ func (d *decision) detail() string {
 			name = "allow"
 		}
 		add(name, string(decimalOf(p.Amount.Int(), a.Decimals))+","+a.Symbol+","+p.To)
+		if p.Own && d.state.FeatureLevel() >= 3 { // so that a restore counts it against the right limit
+			add("own", "true")
+		}
 	}
 	return strings.Join(fields, " ")
 }
@@ -188,7 +196,7 @@ type SignedTransaction struct {
 // SignedPayment is a payment in a wallet's history.
 type SignedPayment struct {
 	Amount, Asset, To string
-	Allowance         bool
+	Allowance, Own    bool
 }
 
 // ReadSigned takes apart an event whose subject is a WalletSubject.
@@ -198,6 +206,9 @@ func ReadSigned(e Event) SignedTransaction {
 		name, value, _ := strings.Cut(field, "=")
 		if parts := strings.Split(value, ","); len(parts) == 3 {
 			t.Payments = append(t.Payments, SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Allowance: name == "allow"})
+		}
+		if name == "own" && len(t.Payments) > 0 {
+			t.Payments[len(t.Payments)-1].Own = true
 		}
 		fields[name] = value
 	}

@@ -41,7 +41,7 @@ func (b *Backups) react() {
 		return
 	}
 	if last := b.own(); last != nil {
-		b.wallets.NoteBackup(last.Index)
+		b.wallets.NoteBackup(max(last.Index, last.Increment))
 	}
 }
 
@@ -104,7 +104,11 @@ func (b *Backups) present(ctx context.Context) (_ *fsm.State, alone bool, _ erro
 
 // SaveRestrictions writes what took a right away since a backup whose log had this many events.
 func (b *Backups) SaveRestrictions(ctx context.Context, w io.Writer, since uint64) (backup.Manifest, error) {
-	m, err := backup.WriteRestrictions(w, b.source(ctx, b.plane.State(), false), since)
+	s := b.plane.State()
+	if err := b.vouched(s); err != nil {
+		return backup.Manifest{}, err
+	}
+	m, err := backup.WriteRestrictions(w, b.source(ctx, s, false), since)
 	return m, explained(err)
 }
 
@@ -112,9 +116,17 @@ func (b *Backups) SaveRestrictions(ctx context.Context, w io.Writer, since uint6
 var ErrUnvouched = errors.New("this node is not in the custodians' roster, so its backups cannot be restored: save the backup on " +
 	"another node")
 
-func (b *Backups) write(ctx context.Context, s *fsm.State, alone bool, w io.Writer) (backup.Manifest, error) {
+// vouched keeps a node from writing a file that a restore would refuse, and that may replace one that it would accept.
+func (b *Backups) vouched(s *fsm.State) error {
 	if roster, convened := s.Roster(); convened && !control.Enrolled(s, roster, b.plane.Node) {
-		return backup.Manifest{}, fmt.Errorf("%w: %w", control.ErrUnavailable, ErrUnvouched)
+		return fmt.Errorf("%w: %w", control.ErrUnavailable, ErrUnvouched)
+	}
+	return nil
+}
+
+func (b *Backups) write(ctx context.Context, s *fsm.State, alone bool, w io.Writer) (backup.Manifest, error) {
+	if err := b.vouched(s); err != nil {
+		return backup.Manifest{}, err
 	}
 	b.writing.Add(1)
 	defer b.writing.Add(-1)

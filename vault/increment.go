@@ -23,7 +23,11 @@ func (b *Backups) SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *
 
 // SaveIncrement writes what has changed in this node's state since a backup.
 func (b *Backups) SaveIncrement(ctx context.Context, w io.Writer, base *backup.Base) (backup.Manifest, error) {
-	m, err := backup.WriteIncrement(untilDone{ctx, w}, b.source(ctx, b.plane.State(), false), base)
+	s := b.plane.State()
+	if err := b.vouched(s); err != nil {
+		return backup.Manifest{}, err
+	}
+	m, err := backup.WriteIncrement(untilDone{ctx, w}, b.source(ctx, s, false), base)
 	return m, explained(err)
 }
 

@@ -38,6 +38,8 @@ part rsyslog "rsyslog receives every record, although it is killed" slice=18 \
 part rclone "rclone keeps an archive of the logs" slice=18 \
   package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
   covers="vault/audit/archive/ vault/audit/segment/ vault/audit/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
+part restic "restic stores scheduled backups, and lets old ones expire" slice=18 \
+  package=cmd/internal/autobackup tests="TestRestic" pages="backup" install="restic" covers="cmd/internal/autobackup/"
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" slice=18 \
   package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="sealed-keystore" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
   covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"

@@ -14,6 +14,7 @@ import (
 // ReleaseKeys implements vaultpb.KeysServer.
 func (s keysServer) ReleaseKeys(ctx context.Context, r *vaultpb.ReleaseKeysRequest) (*vaultpb.OrderReply, error) {
 	release := fsm.ReleaseKeys{Name: fsm.KeyName(r.GetName()), Class: r.GetClass(), All: r.GetAll(), Reason: r.GetReason()}
+	release.Limits = r.GetLimits()
 	release.Label.Name, release.Label.Value, _ = strings.Cut(r.GetLabel(), "=")
 	return s.order(ctx, r, release)
 }
@@ -92,7 +93,7 @@ func keyBudgetToPB(u fsm.Uses) *vaultpb.KeyBudget {
 	return &vaultpb.KeyBudget{
 		Limit: limitToPB(u.Limit), SpentOperations: u.Spent.Operations, SpentBytes: u.Spent.Bytes,
 		ReservedOperations: u.Reserved.Operations, ReservedBytes: u.Reserved.Bytes, Reserved: each(u.Holders, holderToPB),
-		WindowStartedAt: stamp(u.Since), RenewedAt: stamp(u.Renewed),
+		WindowStartedAt: stamp(u.Since), RenewedAt: stamp(u.Renewed), Held: u.Held,
 	}
 }
 

@@ -141,7 +141,7 @@ func signingFromPB(r *vaultpb.SignTransactionRequest) wallet.Request {
 func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
 	t := fsm.ReadSigned(e)
 	return &vaultpb.SignedTransaction{
-		Time: stamp(e.Time), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
+		Time: stamp(e.SignedAt()), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
 		MaxFee: t.MaxFee, Contract: t.Contract, Method: t.Method, WithdrawalId: t.Withdrawal, Replaces: t.Replaces, Approved: t.Approved,
 		Rescue: e.Action == fsm.OpSignRescue,
 		Payments: each(t.Payments, func(p fsm.SignedPayment) *vaultpb.WalletPayment {

@@ -3909,6 +3909,7 @@ type KeyBudget struct {
 	Reserved           []*Reserve             `protobuf:"bytes,6,rep,name=reserved,proto3" json:"reserved,omitempty"`
 	WindowStartedAt    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=window_started_at,json=windowStartedAt,proto3" json:"window_started_at,omitempty"`
 	RenewedAt          *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=renewed_at,json=renewedAt,proto3" json:"renewed_at,omitempty"` // absent: never
+	Held               bool                   `protobuf:"varint,9,opt,name=held,proto3" json:"held,omitempty"`                           // since a restore or recovery, the key's limit or that of its class counts as spent, until ReleaseKeys releases it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3997,6 +3998,13 @@ func (x *KeyBudget) GetRenewedAt() *timestamppb.Timestamp {
 		return x.RenewedAt
 	}
 	return nil
+}
+
+func (x *KeyBudget) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
 }
 
 type Reserve struct {
@@ -4136,6 +4144,7 @@ type ReleaseKeysRequest struct {
 	Label         string                 `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"` // name=value
 	All           bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Limits        bool                   `protobuf:"varint,7,opt,name=limits,proto3" json:"limits,omitempty"` // release the keys' usage limits instead of the keys: see KeyBudget.held. It needs feature level 3
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4210,6 +4219,13 @@ func (x *ReleaseKeysRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ReleaseKeysRequest) GetLimits() bool {
+	if x != nil {
+		return x.Limits
+	}
+	return false
 }
 
 // OrderReply is the reply to a command that returns no data. It confirms that the command is in effect.
@@ -26530,7 +26546,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"operations\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12+\n" +
 	"\x03per\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03per\x12\x14\n" +
-	"\x05exact\x18\x04 \x01(\bR\x05exact\"\x9d\x03\n" +
+	"\x05exact\x18\x04 \x01(\bR\x05exact\"\xb1\x03\n" +
 	"\tKeyBudget\x121\n" +
 	"\x05limit\x18\x01 \x01(\v2\x1b.conclave.vault.v1.UseLimitR\x05limit\x12)\n" +
 	"\x10spent_operations\x18\x02 \x01(\x04R\x0fspentOperations\x12\x1f\n" +
@@ -26541,7 +26557,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\breserved\x18\x06 \x03(\v2\x1a.conclave.vault.v1.ReserveR\breserved\x12F\n" +
 	"\x11window_started_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x0fwindowStartedAt\x129\n" +
 	"\n" +
-	"renewed_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\trenewedAt\"S\n" +
+	"renewed_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\trenewedAt\x12\x12\n" +
+	"\x04held\x18\t \x01(\bR\x04held\"S\n" +
 	"\aReserve\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1e\n" +
 	"\n" +
@@ -26553,7 +26570,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
 	"\x05limit\x18\x03 \x01(\v2\x1b.conclave.vault.v1.UseLimitR\x05limit\x12\x12\n" +
-	"\x04none\x18\x04 \x01(\bR\x04none\"\x9d\x01\n" +
+	"\x04none\x18\x04 \x01(\bR\x04none\"\xb5\x01\n" +
 	"\x12ReleaseKeysRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -26561,7 +26578,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05class\x18\x03 \x01(\tR\x05class\x12\x14\n" +
 	"\x05label\x18\x04 \x01(\tR\x05label\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\"\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06limits\x18\a \x01(\bR\x06limits\"\"\n" +
 	"\n" +
 	"OrderReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\xc9\x01\n" +

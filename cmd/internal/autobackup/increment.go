@@ -57,7 +57,7 @@ func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 	if last.Increment != 0 && !s.place.has(Increment(last.Name)) { // somebody removed it
 		last.Increment = 0
 		s.mu.Lock()
-		s.last.Increment, s.fresh.next = 0, 0
+		s.last.Increment, s.last.IncrementIndex, s.fresh.next = 0, 0, 0
 		s.mu.Unlock()
 	}
 	var err error
@@ -140,7 +140,7 @@ func (s *Schedule) increment(ctx context.Context, from Source, last saved) error
 	outgrown := size > max(last.size, leastOutgrown)
 	err = s.note(func(now *saved) {
 		if now.Name == last.Name { // else the next look does it beside the new one
-			now.Increment, now.outgrown = m.Log.Size, outgrown
+			now.Increment, now.IncrementIndex, now.outgrown = m.Log.Size, m.Index, outgrown
 		}
 	})
 	if outgrown {

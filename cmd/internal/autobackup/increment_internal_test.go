@@ -118,3 +118,26 @@ func TestUnsavedMaterialIsReported(t *testing.T) {
 		t.Error(r.Status().Error)
 	}
 }
+
+// TestRestrictionsFollowTheIncrement: they show that there is one. A file that is removed is written again.
+func TestRestrictionsFollowTheIncrement(t *testing.T) {
+	dir := t.TempDir()
+	r := newRig(t, config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 1})
+	r.after(0)
+	r.create("a")
+	r.look()
+	path := filepath.Join(dir, r.last.Name)
+	increment := manifest(t, Increment(path))
+	if got := r.Status(); got.Increment != increment.Index {
+		t.Errorf("wallets would not count as backed up: %+v", got)
+	}
+	for range 2 {
+		r.after(time.Minute)
+		if m := manifest(t, Restrictions(path)); m.Material <= m.Since || m.Material > increment.Log.Size {
+			t.Errorf("material until %d; the backup has %d events, and the increment %d", m.Material, m.Since, increment.Log.Size)
+		}
+		if err := os.Remove(Restrictions(path)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

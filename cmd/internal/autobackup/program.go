@@ -16,7 +16,10 @@ import (
 )
 
 // command is a program that takes each file on its standard input, as "restic backup --stdin" does. It keeps and removes them as it was told.
-type command []string
+type command struct {
+	args  []string
+	spool string // the directory in which a file is completed before the program starts
+}
 
 // programTime bounds a program that hangs.
 const programTime = 6 * time.Hour
@@ -24,38 +27,41 @@ const programTime = 6 * time.Hour
 // environment is what the node was started with. Settings of its HSM's module come in later, and are nobody else's.
 var environment = os.Environ()
 
-func (c command) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error {
+func (c command) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, programTime)
 	defer cancel()
-	args := make([]string, len(c))
-	for i, a := range c {
-		args[i] = strings.ReplaceAll(a, config.BackupName, name)
-	}
-	p := exec.CommandContext(ctx, args[0], args[1:]...)
-	p.Env = environment
-	var said tail
-	p.Stdout, p.Stderr = &said, &said
-	// A file that breaks off must not pass for a whole one: the program and all that it started end before their input does.
-	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
-	p.WaitDelay = time.Second
-	in, err := p.StdinPipe()
+	in, err := newSpool(c.spool)
 	if err != nil {
+		return fmt.Errorf("making the input of backup.command: %w", err)
+	}
+	defer func() { err = errors.Join(err, in.close()) }()
+	var size counter
+	if err := write(ctx, io.MultiWriter(in, &size)); err != nil {
 		return err
 	}
+	if _, err := in.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	args := make([]string, len(c.args))
+	for i, a := range c.args {
+		args[i] = strings.ReplaceAll(a, config.BackupName, name)
+	}
+	var said tail
+	p := exec.CommandContext(ctx, args[0], args[1:]...)
+	p.Env, p.Stdin, p.Stdout, p.Stderr = environment, in.File, &said, &said
+	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // all that it starts is cancelled with it
+	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
+	p.WaitDelay = time.Second
 	if err := p.Start(); err != nil {
 		return fmt.Errorf("backup.command: %w", err)
 	}
-	failed := write(ctx, in)
-	if failed != nil && !errors.Is(failed, syscall.EPIPE) { // with a broken pipe the program has ended by itself, and says why
-		cancel()
-	} else {
-		failed = errors.Join(failed, in.Close())
+	if err = p.Wait(); err == nil {
+		err = in.consumed(int64(size))
 	}
-	if err := p.Wait(); err != nil && (failed == nil || errors.Is(failed, syscall.EPIPE)) {
+	if err != nil {
 		return fmt.Errorf("backup.command: %s: %w: %s", args[0], err, said.text())
 	}
-	return failed
+	return nil
 }
 
 func (command) has(string) bool        { return true }

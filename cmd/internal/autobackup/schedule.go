@@ -78,7 +78,10 @@ type saved struct {
 	// Mounted is the directory, if that was on another file system than the node's data.
 	Mounted string `json:"mounted,omitempty"`
 	// Increment is how many events the lifecycle log of its increment ends with; 0: it has none.
-	Increment uint64 `json:"increment,omitempty"`
+	Increment      uint64 `json:"increment,omitempty"`
+	IncrementIndex uint64 `json:"increment_index,omitempty"`
+	// Restrictions is the same for its file of restrictions.
+	Restrictions uint64 `json:"restrictions,omitempty"`
 
 	// Only the process that wrote the backup knows these.
 	base     *backup.Base
@@ -98,7 +101,8 @@ type place interface {
 
 // NewSchedule makes a schedule, and starts nothing. notes is a file in the node's data directory.
 func NewSchedule(cfg config.Backup, node, notes string, log *slog.Logger) *Schedule {
-	s := &Schedule{cfg: cfg, node: node, notes: notes, log: log, place: command(cfg.Command), now: time.Now, device: device}
+	s := &Schedule{cfg: cfg, node: node, notes: notes, log: log, now: time.Now, device: device}
+	s.place = command{args: cfg.Command, spool: filepath.Dir(notes)}
 	s.fresh.started, s.fresh.wake = time.Now(), make(chan struct{}, 1)
 	if cfg.Directory != "" {
 		s.place = directory(cfg.Directory)
@@ -111,7 +115,10 @@ func (s *Schedule) Status() *members.BackupStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	trouble := cmp.Or(s.trouble, s.lacking, s.fresh.trouble)
-	return &members.BackupStatus{At: s.last.Time, Index: s.last.Index, Every: s.cfg.Every, Error: trouble, Verified: s.cfg.Directory != ""}
+	return &members.BackupStatus{
+		At: s.last.Time, Index: s.last.Index, Increment: s.last.IncrementIndex, Every: s.cfg.Every, Error: trouble,
+		Verified: s.cfg.Directory != "",
+	}
 }
 
 // Needed is the first leaf of the lifecycle log that the schedule may still read: what took a right away after the last backup is saved beside it.
@@ -216,18 +223,22 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 
 func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 	last, newest := s.latest(), from.State().Barriers().LastRestriction()
+	// The file also follows each increment, because it is what shows that an increment is missing or stale.
+	due := newest > last.Restriction || last.Increment > last.Restrictions || last.Restrictions != 0 && !s.place.has(Restrictions(last.Name))
 	// Under another master the file would not open with its backup, and would replace one that does.
-	if last.Name == "" || newest <= last.Restriction || last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration { // a new backup may have what could not be saved beside the one before
+	rotated := last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration
+	if last.Name == "" || !due || rotated { // a new backup may have what could not be saved beside the one before
 		s.mu.Lock()
 		s.lacking = ""
 		s.mu.Unlock()
 		return
 	}
+	size := from.State().Tree().Size // the file may have later events
 	err := s.restrictions(ctx, from, last)
 	if err == nil {
 		err = s.note(func(now *saved) {
 			if now.Name == last.Name { // else the next look does it beside the new one
-				now.Restriction = newest
+				now.Restriction, now.Restrictions = newest, size
 			}
 		})
 	}
@@ -271,6 +282,16 @@ const (
 // Restrictions is the file beside a backup with what was revoked after it.
 func Restrictions(backup string) string {
 	return strings.TrimSuffix(backup, backupSuffix) + restrictionsSuffix
+}
+
+// BackupOf is the backup that a file belongs to by its name. For any other file it is the file itself.
+func BackupOf(path string) string {
+	for _, suffix := range []string{restrictionsSuffix, incrementSuffix} {
+		if stem, has := strings.CutSuffix(path, suffix); has {
+			return stem + backupSuffix
+		}
+	}
+	return path
 }
 
 func prefix(node string, cluster fsm.Cluster) string {

@@ -38,14 +38,8 @@ var statusTable = Layout{
 // KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.
 func KeyState(o Object) any {
 	state, _ := o.Get("state").(string)
-	if o.Get("held") == true {
-		state = "held"
-	}
-	if TextOf(o.Get("lockdown")) != "" {
-		state = "locked down"
-	}
 	versions, _ := o.Get("versions").([]any)
-	all := []string{state}
+	all := []string{Stopped(state, o)}
 	if object, ok := o.Get("object").(Object); ok {
 		all = append(all, handedOut(object))
 	}
@@ -62,6 +56,28 @@ func KeyState(o Object) any {
 		if those != nil && !slices.Contains(concern.states, state) {
 			all = append(all, Look{}.Cell(those)+" "+concern.words)
 		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// Stopped is the state of a key or a wallet, followed by whatever else stops it. "active" is left out if anything does. No other state is
+// hidden, because people decide by it whether to release a key.
+func Stopped(state string, key Object) string {
+	all := []string{state}
+	if TextOf(key.Get("lockdown")) != "" {
+		all = append(all, "locked down")
+	}
+	if key.Get("held") == true {
+		all = append(all, "held")
+	}
+	if budget, ok := key.Get("budget").(Object); ok && budget.Get("held") == true {
+		all = append(all, "limit held")
+	}
+	switch {
+	case strings.HasPrefix(state, "destroyed"):
+		return state
+	case state == "active" && len(all) > 1:
+		all = all[1:]
 	}
 	return strings.Join(all, ", ")
 }

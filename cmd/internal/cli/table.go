@@ -253,11 +253,12 @@ const red, yellow, plainColour = "\x1b[31m", "\x1b[33m", "\x1b[0m"
 var colours = map[string]string{
 	"compromised": red, "destroyed compromised": red, "unreachable": red, "revoked": red, "damaged": red,
 	"suspended": yellow, "destroy-scheduled": yellow, "destroying": yellow, "sealed": yellow, "no lease": yellow, "draining": yellow, "drained": yellow, "removing": yellow, "held": yellow,
-	"ended": yellow,
+	"ended": yellow, "limit held": yellow,
 }
 
 func (l Look) tinted(title, text string) string {
-	if c := colours[text]; l.colour && c != "" && (title == "STATE" || title == "STANDING") {
+	first, _, _ := strings.Cut(text, ", ")
+	if c := colours[first]; l.colour && c != "" && (title == "STATE" || title == "STANDING") {
 		return c + text + plainColour
 	}
 	return text

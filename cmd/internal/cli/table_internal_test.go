@@ -90,3 +90,19 @@ func TestLastUsed(t *testing.T) {
 		t.Errorf("never: %q", got)
 	}
 }
+
+func TestAHoldHidesNoState(t *testing.T) {
+	for want, k := range map[string]*vaultpb.Key{
+		"held":                        {State: "active", Held: true},
+		"suspended, held":             {State: "suspended", Held: true},
+		"deactivated, held":           {State: "deactivated", Held: true},
+		"compromised, locked down":    {State: "compromised", Lockdown: "a leak"},
+		"locked down, held":           {State: "active", Lockdown: "a leak", Held: true},
+		"suspended, held, limit held": {State: "suspended", Held: true, Budget: &vaultpb.KeyBudget{Held: true}},
+		"destroyed":                   {State: "destroyed", Held: true},
+	} {
+		if got := KeyState(Message(k.ProtoReflect())); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -155,11 +155,14 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 	runbook := "most-nodes-are-lost"
 	if g.request.Generation != 0 {
 		runbook = "all-is-lost"
-		g.say("  - Read which restrictions were applied again, in " + g.path(logFile))
+		g.say("  - Read which restrictions were applied again, and which keys are lost, in " + g.path(logFile))
 	}
 	g.say("  - Work through the checks in: conclave help " + runbook)
 	if report.Held {
 		g.say("  - Repeat the revocations that were lost, then release the held keys: conclave key release")
+	}
+	if report.LimitsHeld {
+		g.say("  - Make the keys with a usage limit usable again: conclave key release --all --limits")
 	}
 	g.say("  - Have each held wallet released by its approvers: conclave help hot-wallet")
 	if g.admin != nil && g.admin.local {

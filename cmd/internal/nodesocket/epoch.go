@@ -23,6 +23,7 @@ type EpochReport struct {
 	Begun        []byte // fsm.EpochMessage of the epoch; empty in the first one
 	Authority    []byte // the cluster's CA certificate, DER
 	Held         bool   // some keys are held
+	LimitsHeld   bool   // the usage limits of some are
 	Members      map[fsm.NodeID]EpochMember
 	Appointments []EpochAppointment  // those that are open, or done and not revoked
 	RosterSigned []fsm.CustodianName // of the open roster ceremony with the most signatures
@@ -77,6 +78,10 @@ func (h *Server) ServeEpoch(state func() *fsm.State) {
 
 func epochReport(s *fsm.State) EpochReport {
 	r := EpochReport{Authority: s.Cluster().Authority.Certificate, Held: !s.HeldSince().IsZero(), Members: map[fsm.NodeID]EpochMember{}}
+	for range s.Ledger().AllUnaccounted() {
+		r.LimitsHeld = true
+		break
+	}
 	if begun := s.Cluster().Begun; begun != nil {
 		r.Begun = fsm.EpochMessage(*begun)
 	}

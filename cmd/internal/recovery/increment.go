@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"errors"
-	"fmt"
 	"os"
 
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
@@ -31,7 +30,7 @@ func (r *Restoration) takeIncrement(logs []string) (others []string, err error) 
 		f, err := openIfBackup(path)
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("--log %s: %w", path, err)
+			return nil, r.unusable(path, err)
 		case f == nil:
 			others = append(others, path)
 		case !f.Manifest().IsIncrement():
@@ -39,13 +38,13 @@ func (r *Restoration) takeIncrement(logs []string) (others []string, err error) 
 		case r.increment != nil:
 			err = errors.Join(errors.New("it is a second increment: give only the newest, which has all of the earlier ones"), f.Close())
 		default:
-			r.increment, r.saved = f, f.Manifest()
+			r.increment, r.incrementPath, r.saved = f, path, f.Manifest()
 			if err = r.saved.Continues(r.file.Manifest()); err == nil {
 				r.tell.of(Incremented{path, r.saved})
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("--log %s: %w", path, err)
+			return nil, r.unusable(path, err)
 		}
 	}
 	return others, nil

@@ -33,6 +33,9 @@ type later struct {
 	// rosters are the chain that it has; none: it has no signatures of custodians.
 	rosters []fsm.Roster
 	close   func() error
+
+	material uint64 // as Manifest.Material
+	outdated bool   // it ends before the backup does
 }
 
 // openLater checks that a file continues the backup's log, by the word of a node that the custodians know.
@@ -46,7 +49,7 @@ func openLater(path string, saved backup.Manifest, logKeys []*datakey.Key) (late
 	}
 	defer f.Close()
 	head := make([]byte, 2)
-	if _, err := io.ReadFull(f, head); err == nil && bytes.Equal(head, []byte("PK")) {
+	if _, err := io.ReadFull(f, head); err != nil || bytes.Equal(head, []byte("PK")) { // what is empty is reported as truncated
 		return openRestrictions(path, saved)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -95,7 +98,13 @@ func (l *inClear) take(e fsm.Event) {
 		l.epoch = epoch
 	}
 	l.until = e.Time
-	if len(e.Command) > 0 && e.Leaf >= l.since {
+	if e.Leaf < l.since {
+		return
+	}
+	if e.BringsMaterial() {
+		l.material = e.Leaf + 1
+	}
+	if len(e.Command) > 0 || e.BringsMaterial() || e.SignedByWallet() {
 		l.events = append(l.events, e)
 	}
 }
@@ -234,10 +243,14 @@ func openRestrictions(path string, saved backup.Manifest) (l later, err error) {
 		return l, errors.New("it is from another cluster, or older than the backup")
 	case !m.InRoster():
 		return l, fmt.Errorf("node %s, which wrote it, is in no roster that the custodians have signed", m.Node)
+	case !bytes.Equal(m.Master.Backup, saved.Master.Backup):
+		return l, errors.New("it was written under another master key, so the shares that open the backup do not open it")
 	case m.Since > saved.Log.Size:
 		return l, fmt.Errorf("it begins after a later backup, with event %d, and this backup ends with event %d: what was revoked in between is missing", m.Since, saved.Log.Size)
 	}
-	return later{until: fsm.TimeOf(m.Time), epoch: m.Epoch, sum: f.Sum(), rosters: m.Rosters, close: f.Close, read: func(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
+	l = later{until: fsm.TimeOf(m.Time), epoch: m.Epoch, sum: f.Sum(), rosters: m.Rosters, close: f.Close, material: m.Material}
+	l.outdated = m.Epoch <= saved.Epoch && m.Since < saved.Log.Size && m.Log.Size <= saved.Log.Size
+	l.read = func(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
 		content, err := f.Content(key)
 		if err != nil {
 			return nil, err
@@ -251,7 +264,8 @@ func openRestrictions(path string, saved backup.Manifest) (l later, err error) {
 			}
 		}
 		return all, nil
-	}}, nil
+	}
+	return l, nil
 }
 
 // ErrGap: a log begins after the backup ends.

@@ -44,6 +44,28 @@ type Replayed struct {
 	Outcome fsm.Taken
 }
 
+// NoIncrement reports that the keys made after a time are not restored, if there are any.
+type NoIncrement struct {
+	Path  string // where it would be
+	After time.Time
+}
+
+// KeysMissing reports that a later file knows of key material which the backup and its increment lack.
+type KeysMissing struct {
+	Log, Increment string
+	Stale          bool // an increment was read, but an older one
+	After          time.Time
+}
+
+// Outdated reports a file of restrictions that belongs to an earlier backup, and adds nothing to this one.
+type Outdated struct{ Path string }
+
+// Lost names the keys that are missing.
+type Lost []LostKey
+
+// Recounted reports the signatures of a wallet that came after the backup.
+type Recounted fsm.Recounted
+
 // KeysTried reports how many keys have been tried so far.
 type KeysTried struct{ Done, All int }
 
@@ -55,5 +77,11 @@ func (MadePIN) event()         {}
 func (Waiting) event()         {}
 func (Gap) event()             {}
 func (Replayed) event()        {}
+func (NoIncrement) event()     {}
+func (KeysMissing) event()     {}
+func (Outdated) event()        {}
+func (Lost) event()            {}
+func (Recounted) event()       {}
+func (Unusable) event()        {}
 func (KeysTried) event()       {}
 func (DeviceKeepsKeys) event() {}

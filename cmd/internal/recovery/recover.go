@@ -120,5 +120,6 @@ func (s *Survivor) Recover(ctx context.Context, files []string, tell Progress) (
 	if err := s.Begin(signed); err != nil {
 		return nil, err
 	}
+	tell.tellUnusable(s.State())
 	return &Begun{s.State(), r}, nil
 }

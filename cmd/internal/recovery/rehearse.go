@@ -75,11 +75,19 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 	if err != nil {
 		return done, err
 	}
-	later, err := r.revoked(key)
+	later, err := r.laterEvents(key)
 	if err != nil {
 		return done, err
 	}
-	done = Rehearsed{Cluster: r.saved.Cluster, Index: r.saved.Index, Time: r.saved.Time, Restrictions: len(later), Failed: []FailedKey{}}
+	done = Rehearsed{Cluster: r.saved.Cluster, Index: r.saved.Index, Time: r.saved.Time, Failed: []FailedKey{}}
+	for _, e := range later {
+		if len(e.Command) > 0 {
+			done.Restrictions++
+		}
+	}
+	if lost := lostKeys(state, later); len(lost) > 0 {
+		r.tell.of(Lost(lost))
+	}
 	for _, err := range content.Events() {
 		if err == nil {
 			err = ctx.Err()

@@ -39,6 +39,7 @@ type Restoration struct {
 
 	cfg   config.Config
 	token token.Token
+	path  string
 	file  *backup.File
 	saved backup.Manifest // of the increment, if there is one
 	later []later
@@ -46,6 +47,8 @@ type Restoration struct {
 
 	wallets   []fsm.KeyName // whose keys a request is for
 	increment *backup.File  // nil: none
+
+	incrementPath string
 }
 
 // Open checks a backup and the later logs, and opens the new node's token. The caller closes the result.
@@ -59,33 +62,14 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 			err = errors.Join(err, r.Close())
 		}
 	}()
-	if r.file, err = backup.Open(path); err != nil {
+	if err := r.openFiles(path, logs, logKeys); err != nil {
 		return nil, err
-	}
-	if r.saved = r.file.Manifest(); r.saved.IsIncrement() {
-		return nil, fmt.Errorf("%s contains only the changes since a backup: keep it next to that backup, and pass the backup", path)
-	}
-	if r.saved.Since > 0 {
-		return nil, fmt.Errorf("%s contains only the revocations since a backup: pass it with --log, and pass the backup as the argument",
-			path)
 	}
 	if err := r.saved.Restorable(); err != nil { // before the custodians are asked
 		return nil, err
 	}
-	if !r.saved.InRoster() {
-		return nil, fmt.Errorf("node %s, which wrote %s, is not in the custodians' roster: anybody could have made it, and nothing was "+
-			"restored; use a backup that another node wrote", r.saved.Node, path)
-	}
-	if logs, err = r.takeIncrement(logs); err != nil {
-		return nil, err
-	}
-	for _, log := range logs {
-		l, err := openLater(log, r.file.Manifest(), logKeys)
-		if err != nil {
-			return nil, fmt.Errorf("--log %s: %w", log, err)
-		}
-		l.path = log
-		r.later = append(r.later, l)
+	if r.increment == nil {
+		tell.of(NoIncrement{autobackup.Increment(path), r.saved.Time})
 	}
 	r.token, err = newToken(cfg, tell)
 	return r, err
@@ -276,6 +260,7 @@ func (r *Restoration) Restore(ctx context.Context, files []string) (*Begun, erro
 	if err := errors.Join(r.fill(ctx, s, content, signed, key), s.Close()); err != nil {
 		return nil, err
 	}
+	r.tell.tellUnusable(s.State())
 	return &Begun{s.State(), q}, nil
 }
 
@@ -351,8 +336,9 @@ func putLog(j *journal.Journal, floor fsm.Floor, from iter.Seq2[[]byte, error]) 
 	return errors.Join(write(), j.Sync())
 }
 
-// revoked reads what took a right away after the backup, in its order. Logs of two epochs can have different events at one leaf: both count.
-func (r *Restoration) revoked(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
+// laterEvents reads the events after the backup that matter to a restore, in their order. Logs of two epochs can have different events at
+// one leaf: both count.
+func (r *Restoration) laterEvents(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
 	known := map[string]bool{}
 	for _, l := range r.later {
 		events, err := l.read(key)
@@ -372,13 +358,17 @@ func (r *Restoration) revoked(key *ceremony.BackupIdentity) (all []fsm.Event, er
 	return all, nil
 }
 
-// takeAgain applies what took a right away after the backup, in its order, and says of each what came of it.
+// takeAgain applies what took a right away after the backup, in its order, and says of each what came of it. Then it counts what
+// wallets have signed, and names the keys that are lost.
 func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error {
-	all, err := r.revoked(key)
+	all, err := r.laterEvents(key)
 	if err != nil {
 		return err
 	}
 	for _, e := range all {
+		if len(e.Command) == 0 {
+			continue
+		}
 		c, err := fsm.DecodeCommand(e.Command)
 		if err != nil {
 			return fmt.Errorf("%s of %s at %s: %w", e.Action, e.Subject, e.Time, err)
@@ -386,6 +376,14 @@ func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error
 		taken, events := s.machine.TakeAgain(s.State().Applied()+1, fsm.Entry{Command: c, Actor: e.Actor, Time: fsm.TimeOf(time.Now())}, e.Time)
 		s.keep(events)
 		r.tell.of(Replayed{e, taken})
+	}
+	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), all)
+	s.keep(events)
+	for _, w := range wallets {
+		r.tell.of(Recounted(w))
+	}
+	if lost := lostKeys(s.State(), all); len(lost) > 0 {
+		r.tell.of(Lost(lost))
 	}
 	return nil
 }

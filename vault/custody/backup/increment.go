@@ -39,7 +39,7 @@ func WriteIncrement(w io.Writer, s Source, base *Base) (Manifest, error) {
 	if err != nil {
 		return Manifest{}, err
 	}
-	return s.write(w, tree.Size(), base.digest, map[string]func(io.Writer) error{
+	return s.write(w, Manifest{Since: tree.Size(), Base: base.digest}, map[string]func(io.Writer) error{
 		changesName: func(w io.Writer) error { return s.State.WriteDelta(w, base.records) },
 		logName:     func(w io.Writer) error { return s.writeLogAfter(w, tree) },
 	})

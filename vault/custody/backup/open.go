@@ -49,6 +49,9 @@ func Open(path string) (*File, error) {
 	}
 	f := &File{file: file}
 	info, err := file.Stat()
+	if err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+		err = errors.New("it is a pipe, and a backup is read more than once: save it to a file")
+	}
 	if err == nil {
 		err = f.verify(file, info.Size())
 	}
@@ -288,7 +291,8 @@ func (c *Content) Events() iter.Seq2[[]byte, error] {
 	}
 }
 
-// Restrictions yields, of a file that WriteRestrictions made, the events that took a right away. Each has its command.
+// Restrictions yields, of a file that WriteRestrictions made, the events that took a right away, each with its command, and
+// from feature level 3 on those that brought key material.
 func (c *Content) Restrictions() iter.Seq2[fsm.Event, error] {
 	return func(yield func(fsm.Event, error) bool) {
 		r, closer, err := c.open(restrictionsName)

@@ -68,7 +68,7 @@ type Source struct {
 // Write writes a backup as a stream, and returns what its manifest says. It needs no master: a sealed node writes one as well. What was written is of no use if it
 // fails: a reader finds no end.
 func Write(w io.Writer, s Source) (Manifest, error) {
-	return s.write(w, 0, [32]byte{}, map[string]func(io.Writer) error{stateName: s.State.WriteSnapshot, logName: s.writeLog})
+	return s.write(w, Manifest{}, map[string]func(io.Writer) error{stateName: s.State.WriteSnapshot, logName: s.writeLog})
 }
 
 // WriteRestrictions writes the restrictions made after a backup; since is the number of events in that backup's log. Who restores the backup applies them again, else revoked rights
@@ -77,12 +77,23 @@ func WriteRestrictions(w io.Writer, s Source, since uint64) (Manifest, error) {
 	if size := s.State.Tree().Size; since == 0 || since > size {
 		return Manifest{}, fmt.Errorf("%w: it has %d events, and the backup had %d", ErrLog, size, since)
 	}
-	return s.write(w, since, [32]byte{}, map[string]func(io.Writer) error{
+	follows := Manifest{Since: since}
+	err := s.eachEvent(since, func(e fsm.Event, _ []byte) error {
+		if e.BringsMaterial() {
+			follows.Material = e.Leaf + 1
+		}
+		return nil
+	})
+	if err != nil {
+		return Manifest{}, err
+	}
+	return s.write(w, follows, map[string]func(io.Writer) error{
 		restrictionsName: func(w io.Writer) error { return s.writeRestrictions(w, since) },
 	})
 }
 
-func (s Source) write(w io.Writer, since uint64, base [32]byte, contents map[string]func(io.Writer) error) (Manifest, error) {
+// write writes a file of any kind. Follows has the fields of its manifest that relate it to a backup.
+func (s Source) write(w io.Writer, follows Manifest, contents map[string]func(io.Writer) error) (Manifest, error) {
 	signer, err := proof.NewSigner(proof.KeyName(s.State.ClusterID(), string(s.Node)), s.Identity)
 	if err != nil {
 		return Manifest{}, err
@@ -91,7 +102,7 @@ func (s Source) write(w io.Writer, since uint64, base [32]byte, contents map[str
 	if err != nil {
 		return Manifest{}, err
 	}
-	m.Since, m.Base = since, base
+	m.Since, m.Base, m.Material = follows.Since, follows.Base, follows.Material
 	text, err := m.encode()
 	if err != nil {
 		return Manifest{}, err
@@ -186,8 +197,21 @@ func (s Source) writeLogAfter(w io.Writer, tree fsm.Frontier) error {
 	return nil
 }
 
-// writeRestrictions cannot check the root: it has a part of the log.
+// namesKeysLevel is the feature level from which a file of restrictions also has the events that brought key material, so that a restore
+// can name the keys that it lacks. Earlier releases expect a command in every event, and refuse a file of this level.
+const namesKeysLevel = 3
+
 func (s Source) writeRestrictions(w io.Writer, since uint64) error {
+	return s.eachEvent(since, func(e fsm.Event, encoded []byte) error {
+		if len(e.Command) > 0 || e.BringsMaterial() && s.State.FeatureLevel() >= namesKeysLevel {
+			return writeEvent(w, encoded)
+		}
+		return nil
+	})
+}
+
+// eachEvent visits the events from a leaf on. It cannot check the root: it has a part of the log.
+func (s Source) eachEvent(since uint64, visit func(e fsm.Event, encoded []byte) error) error {
 	leaf, size := since, s.State.Tree().Size
 	if leaf == size {
 		return nil
@@ -200,10 +224,8 @@ func (s Source) writeRestrictions(w io.Writer, since uint64) error {
 		if err != nil || e.Leaf != leaf {
 			return fmt.Errorf("%w: event %d is damaged", ErrLog, leaf)
 		}
-		if len(e.Command) > 0 {
-			if err := writeEvent(w, event); err != nil {
-				return err
-			}
+		if err := visit(e, event); err != nil {
+			return err
 		}
 		if leaf++; leaf == size {
 			return nil

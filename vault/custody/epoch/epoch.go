@@ -243,6 +243,9 @@ func (r Request) Describe() string {
 	if r.Begin.Complete {
 		keys = "can be used at once: you confirm that nothing was revoked since which is missing here"
 	}
+	if r.Begin.Complete && r.Generation != 0 {
+		keys += ". Wallets, and keys with a usage limit, still need a release"
+	}
 	fmt.Fprintf(&out, "Cluster %s is to go on as node %s alone: epoch %d\n", r.Roster().ClusterID, r.Node().ID, r.Begin.Epoch)
 	say("why", "%s", quote.Block(r.Begin.Reason, 60, strings.Repeat(" ", 16))) // by whoever asks: it must not pass for a line of this program
 	say("with", "%s, up to entry %d of %s", from, r.Begin.Base, r.Until)

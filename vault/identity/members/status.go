@@ -133,6 +133,8 @@ type BackupStatus struct {
 	Error string        `cbor:"error,omitempty"` // why the latest try failed
 	// Verified: what was written is read again. A program that takes backups has only its word.
 	Verified bool `cbor:"verified"`
+	// Increment is the index of the state that the backup's increment has; 0: it has none. Only the node itself needs it.
+	Increment uint64 `cbor:"-"`
 }
 
 // Status is the cluster as one node sees it.

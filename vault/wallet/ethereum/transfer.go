@@ -113,7 +113,7 @@ func (d *decoded) readTransaction(a account, text []byte, sender Address) (diges
 		return digest, fmt.Errorf("%w: the transaction has no receiver, so it would create a contract", chain.ErrRefused)
 	}
 	d.Command = fsm.SignTransfer{
-		Transfer: t, Consumes: []string{fmt.Sprintf("%d/%s/%d", tx.ChainID, spelled(sender), tx.Nonce)},
+		Transfer: t, Consumes: []string{fsm.ConsumedNonce(tx.ChainID, spelled(sender), tx.Nonce)},
 		Fee: fsm.UnitsOf(tx.MaxFee()), Size: uint32(tx.Size()), Nonce: &tx.Nonce,
 	}
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) {

@@ -6,20 +6,15 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
-	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
@@ -56,7 +51,7 @@ backup verify.`,
 			if info, err := os.Stat(args[0]); err == nil && !info.Mode().IsRegular() {
 				return nil // a device or a pipe gives nothing back
 			}
-			return verify(env, args[0], nil)
+			return verifySaved(env, args[0])
 		},
 	}
 }
@@ -149,102 +144,4 @@ func progress(stderr io.Writer) func(int64) {
 		return func(int64) {}
 	}
 	return func(bytes int64) { fmt.Fprintf(stderr, "%d MiB so far\n", bytes>>20) }
-}
-
-func verifyCommand(env *cli.Env) *cobra.Command {
-	var identity custody.IdentityFlag
-	cmd := &cobra.Command{
-		Use: "verify FILE", Args: cobra.ExactArgs(1),
-		Short: "Verify a backup offline and show who can open it; exit code 9 on failure",
-		Long: `Verify that a backup is complete and has not changed since the node wrote it. The command needs only the file. It also shows
-which custodians can open the backup, and how many of them are needed.
-
-Anyone can create a valid backup of their own cluster. To check that this backup belongs to your cluster and that your share opens
-it, pass your identity file. You can also compare genesis_roster with the output of "conclave custodian show".`,
-		RunE: func(_ *cobra.Command, args []string) error {
-			who, err := identity.Open(env)
-			if err != nil {
-				return err
-			}
-			if who != nil {
-				defer who.Wipe()
-			}
-			return verify(env, args[0], who)
-		},
-	}
-	identity.Register(cmd, "a custodian's identity `file`, to check that the backup belongs to their cluster")
-	return cmd
-}
-
-// view is a backup as it is printed.
-type view struct {
-	File       string    `json:"file"`
-	Bytes      int64     `json:"bytes"`
-	Cluster    string    `json:"cluster"`
-	Index      uint64    `json:"index"`
-	Time       time.Time `json:"time"`
-	Written    time.Time `json:"written"`
-	Node       string    `json:"node"`
-	InRoster   bool      `json:"node_in_roster"`
-	Alone      bool      `json:"without_leader"`
-	Software   string    `json:"software"`
-	Events     uint64    `json:"events"`
-	First      uint64    `json:"first_leaf,omitempty"` // earlier events are in archives
-	Since      uint64    `json:"restrictions_since,omitempty"`
-	Increment  bool      `json:"increment,omitempty"` // it has the changes since a backup with that many events
-	Algorithms []string  `json:"algorithms"`
-	Needed     uint32    `json:"custodians_needed"`
-	Custodians []string  `json:"custodians"`
-	Genesis    string    `json:"genesis_roster"`
-	Identity   string    `json:"identity,omitempty"`
-}
-
-func verify(env *cli.Env, path string, who *custodian.Holder) error {
-	f, err := backup.Open(path)
-	if errors.Is(err, backup.ErrBackup) {
-		return kind.New(kind.NotVerified, err.Error(), nil)
-	}
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	m := f.Manifest()
-	v := view{
-		File: path, Bytes: info.Size(), Cluster: m.Cluster, Index: m.Index, Time: m.Time, Written: m.Written, Node: string(m.Node), InRoster: m.InRoster(), Alone: m.Alone, Software: m.Software,
-		Events: m.Log.Size, First: m.First, Since: m.Since, Algorithms: m.Algorithms, Needed: m.Roster().Threshold, Genesis: fmt.Sprintf("%x", fsm.RosterHash(m.Rosters[0])),
-	}
-	v.Increment = m.IsIncrement()
-	for _, c := range m.Roster().Custodians {
-		v.Custodians = append(v.Custodians, string(c.Name))
-	}
-	if who != nil {
-		if v.Identity, err = opens(m, who); err != nil {
-			return kind.New(kind.NotVerified, err.Error(), nil)
-		}
-	}
-	say := func(format string, args ...any) { fmt.Fprintf(env.Stderr(), format+"\n", args...) }
-	say("whole and unchanged; it takes %d of these custodians to open it: %s", v.Needed, strings.Join(v.Custodians, ", "))
-	if !v.InRoster {
-		say("warning: node %s, which wrote it, is not in the custodians' roster: anybody could have made it, and it cannot be restored", v.Node)
-	}
-	if v.Alone {
-		say("warning: node %s reached no leader when it wrote this backup. Changes made on other nodes in the meantime are missing, "+
-			"including revocations. If possible, save another backup from a node that reaches the leader", v.Node)
-	}
-	return env.Print(v)
-}
-
-// opens says whether a custodian's share is one of those that open a backup of his cluster. It is an error if the backup is of another cluster.
-func opens(m backup.Manifest, who *custodian.Holder) (string, error) {
-	if err := who.CheckRoot(m.Cluster, m.Rosters); err != nil {
-		return "", fmt.Errorf("custodian %s cannot vouch for this backup, which may still be valid: %w", who.Name(), err)
-	}
-	if err := who.VerifyShare(m.Roster(), m.Master.Commitments, int(m.Master.Threshold)); err != nil {
-		return "", fmt.Errorf("custodian %s has no share for it: %w", who.Name(), err)
-	}
-	return fmt.Sprintf("the share of %s opens it, with %d more", who.Name(), m.Master.Threshold-1), nil
 }

@@ -339,10 +339,10 @@ func deniedWith(a *vaultpb.ForeignAuthority, typed fsm.Who) (names []string) {
 	return names
 }
 
-// held lists the held keys, or the one that a release names.
-func (r Reach) held(ctx context.Context, name string) (names []string, err error) {
+// held lists the held keys, or the one that a release names. For a release of limits, it lists the keys whose limits are held.
+func (r Reach) held(ctx context.Context, name string, limits bool) (names []string, err error) {
 	err = r.keys(ctx, &vaultpb.ListKeysRequest{Prefix: name}, func(k *vaultpb.Key) {
-		if k.GetHeld() && (name == "" || k.GetName() == name) {
+		if (k.GetHeld() && !limits || k.GetBudget().GetHeld() && limits) && (name == "" || k.GetName() == name) {
 			names = append(names, k.GetName())
 		}
 	})
@@ -351,12 +351,12 @@ func (r Reach) held(ctx context.Context, name string) (names []string, err error
 
 // Release releases keys and lists them.
 func (r Reach) Release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) error {
-	before, listErr := r.held(ctx, req.GetName())
+	before, listErr := r.held(ctx, req.GetName(), req.GetLimits())
 	reply, err := r.Client.ReleaseKeys(ctx, req)
 	if err != nil {
 		return err
 	}
-	after, err := r.held(ctx, req.GetName())
+	after, err := r.held(ctx, req.GetName(), req.GetLimits())
 	if !r.known(listErr) || !r.known(err) {
 		return r.Env.Print(reply)
 	}
@@ -367,11 +367,18 @@ func (r Reach) Release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) err
 			released = append(released, name)
 		}
 	}
-	if len(released) == 0 {
+	switch {
+	case len(released) == 0:
 		r.Env.Say("warning: NOTHING REACHED: no held key that you may read was released")
 		r.NearKeys(ctx, req.GetClass(), req.GetLabel())
-	} else {
+	case req.GetLimits():
+		r.Env.Say("released the usage limits of %s", Amount(len(released), "key", "keys"))
+	default:
 		r.Env.Say("released %s", Amount(len(released), "key", "keys"))
+	}
+	if limited, _ := r.held(ctx, req.GetName(), true); len(limited) > 0 && !req.GetLimits() { // the release is done, whatever this says
+		r.Env.Say("warning: the usage limits of %s, such as %s, are still held: conclave key release --limits",
+			Amount(len(limited), "key", "keys"), limited[0])
 	}
 	if r.Env.Structured() {
 		return r.Env.Print(cli.Message(reply.ProtoReflect()).With("released", released))

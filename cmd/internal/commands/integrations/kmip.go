@@ -39,17 +39,14 @@ func objectRow(k *vaultpb.Key) cli.Object {
 		state = k.GetState()
 	case o.GetDestroyedAt() != nil:
 		state = "destroyed by client"
-	case k.GetLockdown() != "":
-		state = "locked down"
-	case k.GetHeld():
-		state = "held"
 	case fsm.StateNamed(k.GetState()) != fsm.StateActive:
 		state = k.GetState()
 	}
 	return cli.Object{
 		{Name: "key", Value: k.GetName()}, {Name: "id", Value: k.GetId()}, {Name: "names", Value: names},
 		{Name: "type", Value: fsm.ObjectType(o.GetContent().GetType()).String()}, {Name: "bits", Value: uint64(o.GetContent().GetBits())},
-		{Name: "state", Value: state}, {Name: "owner", Value: key.Get("owner")}, {Name: "created_at", Value: key.Get("created_at")},
+		{Name: "state", Value: cli.Stopped(state, key)}, {Name: "owner", Value: key.Get("owner")},
+		{Name: "created_at", Value: key.Get("created_at")},
 		{Name: "last_used_at", Value: cli.Message(k.GetVersions()[0].ProtoReflect()).Get("last_used_at")},
 		{Name: "destroyed_at", Value: cli.Message(o.ProtoReflect()).Get("destroyed_at")}, {Name: "replaced_by", Value: o.GetReplacedBy()},
 	}

@@ -317,7 +317,9 @@ func keyRelease(e *cli.Env) *cobra.Command {
 			"First find out whether anyone suspended or revoked one of these keys, or removed users from it, shortly before the loss. Check " +
 			"the exported log and your tickets, and ask the owners. Repeat any such change before you release the key.\n\n" +
 			"If a restore could not reapply a key's restrictions, you can release that key only by name. To list these keys, run: conclave log " +
-			"list --action key.hold",
+			"list --action key.hold\n\n" +
+			"The cluster also does not know how much of a usage limit was spent before the loss, so it holds the limits of older keys and " +
+			"refuses their use. --limits releases the limits instead of the keys. Uses that the cluster knows of still count.",
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if len(args) > 0 {
@@ -331,6 +333,7 @@ func keyRelease(e *cli.Env) *cobra.Command {
 	f.StringVar(&req.Class, "class", "", "the keys of this class")
 	f.StringVar(&req.Label, "label", "", "the keys with this label, `name=value`")
 	f.BoolVar(&req.All, "all", false, "select all keys")
+	f.BoolVar(&req.Limits, "limits", false, "release the usage limits of the selected keys, and not the keys")
 	f.StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	e.CompleteFlag(c, "class", cli.ClassNames)
 	return c

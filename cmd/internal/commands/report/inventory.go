@@ -54,6 +54,8 @@ type item struct {
 
 	HandedOut bool   `json:"handed_out"` // it is a KMIP object
 	Kind      string `json:"kind"`
+	Held      bool   `json:"held"`       // since a restore or recovery, whatever its State is
+	LimitHeld bool   `json:"limit_held"` // likewise its usage limit
 }
 
 type version struct {
@@ -97,7 +99,7 @@ The last use refers to the private or secret key. The users of a key are taken f
 	s, load := newSurvey(env, c), StrengthsFlag(c)
 	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by kind",
 		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used "+
-			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out kind")
+			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out kind held limit_held")
 	var within time.Duration
 	cli.SpanFlag(c, &within, "due",
 		"only keys with a date that has passed or falls within this period: rotation, end of a usage period, CA certificate expiry, "+
@@ -162,6 +164,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 		Bits: strength.Bits, Status: strength.Status(s.At), QuantumSafe: strength.QuantumSafe, DeprecatedAfter: strength.DeprecatedAfter, DisallowedAfter: strength.DisallowedAfter,
 		Created: timeOf(k.GetCreatedAt()), Uses: s.usesOf(name), UsedBy: []string{}, Dates: datesOf(k, s.issuers[name], strength, s.At),
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),
+		Held: k.GetHeld(), LimitHeld: k.GetBudget().GetHeld(),
 	}
 	it.HandedOut, it.Kind = advice.KindOf(k).HandedOut(), advice.KindName(k)
 	for _, v := range k.GetVersions() {

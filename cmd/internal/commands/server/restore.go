@@ -50,7 +50,9 @@ and brings the whole state forward to the time when it was written. A rehearsal 
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
 keys are also held until an administrator releases them. To avoid that, use --complete, but only if you know that the sources
-contain every revocation.
+contain every revocation. What wallets signed according to a log export or a data directory counts against their limits.
+
+The restore names the keys that are lost, and those that need a release even with --complete: wallets, and keys with a usage limit.
 
 With --rehearse, nothing is restored. Run the same steps on a machine that is not a node, to check that the custodians can open the
 backup and that every key in it can be unwrapped. No key is used, the cluster keeps running, and its data on this machine is wiped

@@ -16,10 +16,7 @@ import (
 func listCommand(e *cli.Env) *cobra.Command {
 	pages := cli.Paging{None: "there is no wallet that you may see"}
 	state := cli.Column{Title: "STATE", Value: func(o cli.Object) any {
-		if o.Get("held") == true {
-			return "held"
-		}
-		return o.Get("state")
+		return cli.Stopped(cli.TextOf(o.Get("state")), o)
 	}}
 	layout := cli.Layout{
 		Brief: []cli.Column{cli.At("name"), cli.At("chain"), state, cli.At("address")},

@@ -34,6 +34,18 @@ func To(w io.Writer) recovery.Progress {
 			say(w, "%s brings the backup forward to %s", e.Path, e.Manifest.Time.Format(time.RFC3339))
 		case recovery.Replayed:
 			replayed(w, e.Event, e.Outcome)
+		case recovery.NoIncrement:
+			say(w, "no increment is read (%s), so any keys made after %s are left out", e.Path, e.After.Format(time.RFC3339))
+		case recovery.KeysMissing:
+			keysMissing(w, e)
+		case recovery.Outdated:
+			say(w, "warning: %s belongs to an earlier backup, and has no revocation that was made after this one", e.Path)
+		case recovery.Lost:
+			lost(w, e)
+		case recovery.Recounted:
+			recounted(w, fsm.Recounted(e))
+		case recovery.Unusable:
+			unusable(w, e)
 		case recovery.KeysTried:
 			say(w, "%d of %d keys", e.Done, e.All)
 		case recovery.DeviceKeepsKeys:

@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
+func (e Event) SignedByWallet() bool {
+	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
+}
+
+// SignedAt is when that was: before the event's time, if a restore has counted the signature again.
+func (e Event) SignedAt() Time {
+	_, text, _ := strings.Cut(e.Detail, " first_at=")
+	if first, err := time.Parse(time.RFC3339, text); err == nil {
+		return TimeOf(first)
+	}
+	return e.Time
+}
+
+// Recounted is what a restore has learnt about one wallet.
+type Recounted struct {
+	Wallet     KeyName
+	Signatures int
+	// Unlisted is the number of their payments that count against no limit, because the restored rules lack the asset or the recipient.
+	Unlisted int
+}
+
+// CountAgain adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on a state that nobody
+// serves. No rule is checked, because the signatures exist. Each signature takes one index, from the given one on. Events that are not
+// signatures of a wallet in this state are ignored, and so are copies.
+func (m *Machine) CountAgain(index uint64, now Time, lost []Event) (all []Recounted, events []Event) {
+	byWallet := map[KeyName]*recount{}
+	for _, e := range distinctSignatures(lost) {
+		k := m.work.KeyRecordByID(KeyID(e.SubjectID))
+		if k == nil || m.work.Wallets().Of(k.Name) == nil {
+			continue
+		}
+		if byWallet[k.Name] == nil {
+			byWallet[k.Name] = newRecount(m.work, k.Name)
+		}
+		x := m.alone(index, Entry{Command: SignTransfer{}.Command(e.Action), Actor: e.Actor, Time: now}, e.Time)
+		byWallet[k.Name].add(x, ReadSigned(e))
+		x.emit(Event{Subject: e.Subject, SubjectID: e.SubjectID, Version: e.Version, To: e.To, Detail: e.Detail})
+		events = append(events, x.events...)
+		index++
+	}
+	m.work.slide()
+	for _, r := range byWallet {
+		all = append(all, r.Recounted)
+	}
+	slices.SortFunc(all, func(a, b Recounted) int { return cmp.Compare(a.Wallet, b.Wallet) })
+	return all, events
+}
+
+// distinctSignatures returns the signatures as they were first recorded, the oldest first. A signature that an earlier restore has counted
+// is in two logs.
+func distinctSignatures(events []Event) (all []Event) {
+	seen := map[string]bool{}
+	for _, e := range events {
+		if !e.SignedByWallet() {
+			continue
+		}
+		e.Time = e.SignedAt()
+		e.Detail, _, _ = strings.Cut(e.Detail, " first_at=")
+		if id := e.SubjectID + stamp(e.Time) + e.Detail; !seen[id] {
+			seen[id], all = true, append(all, e)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Event) int { return cmp.Compare(a.Time, b.Time) })
+	return all
+}
+
+// recount counts the lost signatures of one wallet.
+type recount struct {
+	Recounted
+	spendOf map[string]string // the id of a spend, by the id of one of its transactions
+}
+
+func newRecount(s *State, name KeyName) *recount {
+	r := &recount{Recounted{Wallet: name}, map[string]string{}}
+	for _, p := range ofWallet(s.spends, name) {
+		for _, g := range p.Signings {
+			r.spendOf[g.ID] = p.id()
+		}
+	}
+	return r
+}
+
+func (r *recount) add(x *execution, t SignedTransaction) {
+	s, w := x.state, x.state.Wallets().Of(r.Wallet)
+	c, chain := r.command(w, t), w.chain(t.ChainID)
+	hash := c.Transfer.hash()
+	before := s.Wallets().replaced(&c, hash)
+	if p, has := s.spends.Get(r.spendOf[t.Replaces]); has && t.Replaces != "" {
+		before, c.Consumes = p, p.Consumes
+	}
+	if len(c.Consumes) == 0 { // the log does not name inputs, so no later transaction can replace this one
+		c.Consumes = []string{"lost/" + formatUint(x.index)}
+	}
+	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
+	g := signing{Transfer: hash, Payments: c.Transfer.Payments, Fee: c.Fee, ID: t.ID, At: x.first}
+	next := before.with(g, c.Consumes)
+	if len(before.Signings) == 0 {
+		next.Index = x.index
+	} else {
+		before.remove(s, w)
+	}
+	next.put(s, w)
+	r.spendOf[t.ID] = next.id()
+	if t.Withdrawal != "" {
+		(&withdrawal{Wallet: w.Key, ID: t.Withdrawal, Spend: next.Index, Until: x.first.Add(w.Rules.Period)}).put(s)
+	}
+	r.Signatures++
+	for _, p := range g.Payments {
+		if p.Allowance != NoAllowance && before.signing(hash) == nil {
+			c.allow(s, p)
+		}
+		if p.Amount != "" && chain.limitOf(p) == nil && x.deed.Action == OpSignTransfer {
+			r.Unlisted++
+		}
+	}
+}
+
+// command rebuilds as much of a transaction as its event has.
+func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
+	chain := w.chain(t.ChainID)
+	c := SignTransfer{Name: w.Key, ID: t.ID, Fee: UnitsOf(Decimal(t.MaxFee).units(chain.coin().Decimals)), Transfer: Transfer{
+		Kind: t.Kind, ChainID: t.ChainID, From: t.From, Contract: t.Contract, Method: t.Method, Withdrawal: t.Withdrawal,
+	}}
+	if nonce, err := strconv.ParseUint(t.Nonce, 10, 64); err == nil && chain.family.exclusion == byNonce {
+		c.Nonce, c.Consumes = &nonce, []string{ConsumedNonce(t.ChainID, t.From, nonce)}
+	}
+	for _, paid := range t.Payments {
+		a, listed := chain.assetNamed(paid.Asset)
+		if !listed {
+			a.Contract = paid.Asset
+		}
+		p := Payment{Token: a.Contract, To: paid.To, Amount: UnitsOf(Decimal(paid.Amount).units(a.Decimals)), Own: paid.Own}
+		if paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
+			p.Allowance = AddsAllowance
+		}
+		c.Transfer.Payments = append(c.Transfer.Payments, p)
+	}
+	return c
+}
