@@ -1,12 +1,17 @@
 package space
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 const (
 	// sampleEvery and samples are how the free space of the last day is remembered.
 	sampleEvery, samples = 10 * time.Minute, 24*6 + 1
 	// lately is the other span that counts: what grows since an hour is not hidden by a quiet day.
 	lately = 6
+	// parts of a span must all show growth. A burst that is shorter than one part touches at most two, so it predicts nothing.
+	parts = 3
 )
 
 // growth remembers how the free space went down.
@@ -29,10 +34,10 @@ func (g *growth) add(now time.Time, free uint64) {
 // until is how long free lasts down to a limit at the faster of the last hour's pace and the last day's; 0: not known, or for ever.
 func (g growth) until(free, limit uint64) time.Duration {
 	last := len(g) - 1
-	if last < 1 || free <= limit {
+	if last < lately || free <= limit {
 		return 0
 	}
-	perSecond := max(g.pace(0), g.pace(max(0, last-lately)))
+	perSecond := max(g.pace(0), g.pace(last-lately))
 	if perSecond <= 0 {
 		return 0
 	}
@@ -40,8 +45,12 @@ func (g growth) until(free, limit uint64) time.Duration {
 	return time.Duration(min(float64(free-limit)/perSecond, century)) * time.Second
 }
 
-// pace is how many bytes a second went since a sample.
+// pace is the growth that has lasted since a sample, in bytes a second: that of the slowest part of the span.
 func (g growth) pace(since int) float64 {
-	first, last := g[since], g[len(g)-1]
-	return (float64(first.free) - float64(last.free)) / last.at.Sub(first.at).Seconds()
+	slowest, span := math.Inf(1), len(g)-1-since
+	for part := range parts {
+		first, last := g[since+span*part/parts], g[since+span*(part+1)/parts]
+		slowest = min(slowest, (float64(first.free)-float64(last.free))/last.at.Sub(first.at).Seconds())
+	}
+	return slowest
 }

@@ -130,6 +130,38 @@ func TestTimeLeft(t *testing.T) {
 	})
 }
 
+func TestABurstPredictsNothing(t *testing.T) {
+	for _, quiet := range []int{0, 15, 55, 200} { // minutes before the burst
+		watch(t, 85*gib, 251*gib, func(d *disk) {
+			for minute := range quiet + 120 {
+				if minute >= quiet && minute < quiet+15 {
+					d.free.Store(d.free.Load() - gib)
+				}
+				pass(time.Minute)
+				if trouble := d.Report().Trouble(); trouble != "" {
+					t.Fatalf("%d minutes after a burst began: %s", minute-quiet, trouble)
+				}
+			}
+		})
+	}
+}
+
+func TestTheForecastEndsWithTheGrowth(t *testing.T) {
+	watch(t, 85*gib, 251*gib, func(d *disk) {
+		pass(5 * time.Hour)
+		for range 7 {
+			d.free.Store(d.free.Load() - gib)
+			pass(10 * time.Minute)
+		}
+		if d.Report().Trouble() == "" {
+			t.Error("an hour of growth predicts nothing")
+		}
+		if pass(40 * time.Minute); d.Report().Trouble() != "" {
+			t.Errorf("after the growth: %s", d.Report().Trouble())
+		}
+	})
+}
+
 var errFull = &os.PathError{Op: "write", Path: "f", Err: unix.ENOSPC}
 
 // TestTheReserveIsGivenOut piece by piece, to each as much as it may have; a restart knows what is left, and it comes back with the space.
