@@ -35,7 +35,9 @@ type Health struct {
 	// Alive asks the consensus.
 	Alive func(context.Context) error
 	// Ready says why keys cannot be used.
-	Ready  func() error
+	Ready func() error
+	// Sealed reports a seal that Ready does not name, because the node is drained as well. nil: there is no such seal.
+	Sealed func() bool
 	Logger *slog.Logger
 }
 
@@ -46,7 +48,7 @@ func (h *Health) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*
 	case HealthNode:
 		well = h.turns(ctx)
 	case HealthUnsealed:
-		well = !errors.Is(h.Ready(), hsm.ErrSealed)
+		well = !errors.Is(h.Ready(), hsm.ErrSealed) && (h.Sealed == nil || !h.Sealed())
 	case HealthServing:
 		well = h.Ready() == nil
 	default:

@@ -246,7 +246,7 @@ func TestAlerts(t *testing.T) {
 	admin.ok(t, "request", "reject", opened.Request, "--reason", "not yet")
 	admin.ok(t, "seal", "--yes")
 	c.stop(t, c.nodes[1])
-	shows(admin, "[{node-alone m1} {keys-ending } {node-gone }]")
+	shows(admin, "[{no-node-serves } {node-alone m1} {keys-ending } {node-gone }]")
 	if o := olga.exits(t, 11, manualtest.Says(t, "alerts.md", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
 		t.Errorf("the critical ones are: %s", o)
 	}

@@ -31,6 +31,7 @@ func (n *node) hasBackedUp() bool {
 
 func (n *node) newAlerts() *alert.Watch {
 	cfg := alert.Config{Facts: n.facts, File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
+	cfg.Outage = func(ctx context.Context) string { return n.vault.Members.Outage(ctx) } // the vault is made later
 	if len(n.feeds) > 0 {
 		cfg.Record = n.recordAlert
 	}
@@ -53,7 +54,7 @@ func (n *node) facts() alert.Facts {
 	// A node that has started without a quorum may have no state, and is sealed all the same.
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil
-	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && !plane.Lease().Valid()
+	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && n.vault.Seal.Ready() != nil
 	// While elections follow each other, a node has a leader for moments, and none that lasts until it has a lease.
 	term := n.cluster.Term()
 	f.Leaderless = n.termSeen.Swap(term) != term && f.NoLease || f.Leaderless

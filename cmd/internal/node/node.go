@@ -330,7 +330,8 @@ func (n *node) newAPI(l net.Listener) (err error) {
 
 // answers says how this node does.
 func (n *node) answers() *transport.Health {
-	return &transport.Health{Alive: n.cluster.Alive, Ready: n.vault.Seal.Ready, Logger: n.log}
+	sealed := func() bool { return !n.cfg.Witness && n.vault.Seal.Unsealed(n.replica.State()) != nil } // a witness needs no custodians
+	return &transport.Health{Alive: n.cluster.Alive, Ready: n.vault.Seal.Ready, Sealed: sealed, Logger: n.log}
 }
 
 // openHealth comes last: a node that is still joining is not well yet.

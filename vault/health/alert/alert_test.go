@@ -143,6 +143,7 @@ func TestEachRule(t *testing.T) {
 	c.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: fsm.Rule{Who: fsm.WhoOf(fsm.ActorOf(c.ID, fsm.RoleUser, "till")), Actions: []string{"key.sign"}, Scope: "ends"}, ReviewAfter: 6 * day}}})
 	well := alert.Facts{Now: fsm.TimeOf(now), State: n1.Replica.State(), Complete: true, Certificate: now.Add(15 * day), Authority: now.Add(9000 * day)}
 	for want, change := range map[string]func(*alert.Facts){
+		"+no-node-serves":           func(f *alert.Facts) { f.Outage = "all are sealed" },
 		"+node-gone":                func(f *alert.Facts) { f.Gone = []string{"n2"} },
 		"+node-sealed":              func(f *alert.Facts) { f.Sealed = true },
 		"+node-no-lease":            func(f *alert.Facts) { f.NoLease = true },

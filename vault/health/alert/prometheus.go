@@ -31,7 +31,7 @@ var promRules = []promRule{
 		expr:        `max by (job, member) (conclave_member_gone) == 1`,
 		summary:     "Other nodes receive no gossip from node {{ $labels.member }}.",
 		description: `Start it, or check its gossip port. See conclave help machine-replaced.`},
-	{name: "ConclaveNoNodeServes", severity: Critical, wait: time.Minute,
+	{name: "ConclaveNoNodeServes", of: []string{NoNodeServes}, wait: time.Minute,
 		expr:        `max by (job) (up{job=~"conclave.*"}) unless on (job) conclave_serving == 1`,
 		summary:     `No node that can be scraped uses keys.`,
 		description: `Run conclave status; it says why.`},

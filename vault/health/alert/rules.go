@@ -30,6 +30,7 @@ type Facts struct {
 
 	Leaderless, Sealed, OtherTree bool
 	Gone                          []string // members that gossip does not hear
+	Outage                        string   // why no node uses keys
 	Disk, UsageLog, Logs, Anchor  string   // what status says of them
 	Summarised                    string   // whose uses the usage log has only summaries of
 	Clock                         string   // and of its clock; the leader, of all clocks
@@ -125,6 +126,9 @@ const (
 // NodeGone is also raised by Merge.
 const NodeGone = "node-gone"
 
+// NoNodeServes is also raised by the node that gathers a status, and by a client that gets no status. See WithOutage.
+const NoNodeServes = "no-node-serves"
+
 // DatacenterNeeded is raised by the node that gathers a status.
 const DatacenterNeeded = "datacenter-needed"
 
@@ -132,6 +136,8 @@ var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, 
 
 // Rules are all alerts. Names never change, because people's scripts and dashboards have them.
 var Rules = []Rule{
+	{Name: NoNodeServes, Severity: Critical, Cluster: true, hold: lookEvery / 2, // two looks in a row, which an election does not cause
+		Why: "nothing can be signed or decrypted", Next: "conclave status", what: func(f Facts) string { return f.Outage }},
 	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
 		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
 		what: func(f Facts) string { return when(f.Leaderless, "the node reaches no leader") }},

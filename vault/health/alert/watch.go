@@ -23,6 +23,8 @@ const (
 // Config of a Watch.
 type Config struct {
 	Facts func() Facts
+	// Outage asks the other nodes for Facts.Outage. It is called only while this node has a leader and cannot use keys. nil: it is not.
+	Outage func(context.Context) string
 	// Record makes a change durable for the receivers. If it returns false, it is called again at the next look. nil: the node has no receivers.
 	Record func(ctx context.Context, a Alert, raised bool) bool
 	// File keeps what was recorded as raised over a restart. It is needed with Record.
@@ -88,7 +90,7 @@ func (w *Watch) Run(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		w.look()
+		w.look(ctx)
 		if w.cfg.Record != nil {
 			w.record(ctx)
 		}
@@ -96,8 +98,13 @@ func (w *Watch) Run(ctx context.Context) error {
 }
 
 // look measures how long something lasts by the monotonic clock, and dates by the cluster's.
-func (w *Watch) look() {
+func (w *Watch) look(ctx context.Context) {
 	f := w.cfg.Facts()
+	if w.cfg.Outage != nil && (f.Sealed || f.NoLease) {
+		if f.Outage = w.outage(ctx, f.Leaderless); ctx.Err() != nil {
+			return
+		}
+	}
 	w.refused = append(w.refused[max(0, len(w.refused)-int(RefusalsWithin/lookEvery)):], f.Refused)
 	f.Refused -= w.refused[0]
 	for i, r := range Rules {
@@ -132,6 +139,18 @@ func (w *Watch) look() {
 		}
 	}
 	w.publish()
+}
+
+// outage neither raises nor clears the alert on a node without a leader, which cannot tell whether others serve. It raises node-alone.
+func (w *Watch) outage(ctx context.Context, leaderless bool) string {
+	if !leaderless {
+		return w.cfg.Outage(ctx)
+	}
+	raised := w.Raised()
+	if at := index(raised, NoNodeServes); at >= 0 {
+		return raised[at].What
+	}
+	return ""
 }
 
 func (w *Watch) publish() {

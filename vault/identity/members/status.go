@@ -198,6 +198,8 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		st.Wait, st.LowWait = max(st.Wait, n.Network.Wait), max(st.LowWait, n.Network.LowWait)
 	}
 	st.Alerts = takeAlerts(st.Nodes, func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{}) == nil })
+	what, lasting := k.outage(s, st.Nodes)
+	st.Alerts = alert.WithOutage(st.Alerts, what, lasting)
 	if policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) != nil {
 		hideDetails(st.Nodes)
 	}
@@ -391,7 +393,7 @@ func standing(ordered fsm.Standing, n NodeStatus) string {
 	case n.Sealed:
 		return "sealed"
 	case !n.Lease:
-		return "no lease"
+		return noLease
 	}
 	return ordered.String()
 }
@@ -442,11 +444,16 @@ func (k *Keeper) local() NodeStatus {
 		Error:  cmp.Or(text(k.plane.Replica.Differs()), text(k.plane.Proposer.Trouble()), k.cfg.Seal.SealedBy(), k.plane.Clock.Alarm()),
 		Sealed: k.cfg.Seal.Unsealed(s) != nil, Role: k.role(), Applied: s.Applied(), Digest: digest, DigestIndex: index,
 		Understands: fsm.FeatureLevel,
-		Lease:       k.plane.Lease().Valid(), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
+		Lease:       k.leased(s), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
 		DiskFree: disk.Free, DiskTotal: disk.Total, DiskFullIn: disk.FullIn, DiskTrouble: disk.Trouble(), UsageTrouble: k.cfg.UsageTrouble(),
 		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices,
 		TangAddr: k.cfg.TangAddr, Seal: k.cfg.Seal.Mode(), Network: k.plane.Network(),
 	}
+}
+
+// leased is false for an unsealed node that must not rely on its lease, for example because its log differs from that of the others.
+func (k *Keeper) leased(s *fsm.State) bool {
+	return k.plane.Lease().Valid() && (k.cfg.Seal.Unsealed(s) != nil || k.cfg.Seal.MayUse(s) == nil)
 }
 
 // text of an error; empty for none.

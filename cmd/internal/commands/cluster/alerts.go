@@ -30,7 +30,7 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 			if cmd.Flags().Changed("acknowledge") {
 				return acknowledge(cmd.Context(), e, c, handled)
 			}
-			reply, notices, err := advice.Status(cmd.Context(), c)
+			reply, notices, err := statusOrOutage(cmd.Context(), e, c)
 			if err != nil {
 				return err
 			}
