@@ -70,7 +70,8 @@ func standing(s *vaultpb.StatusReply, as string) (all []string) {
 // Sealed reports whether a node says that it is sealed, and could use keys otherwise. The status marks a witness, and a node that does not
 // answer, as sealed too.
 func Sealed(n *vaultpb.NodeStatus) bool {
-	return n.GetSealed() && n.GetError() == "" && n.GetStanding() != fsm.StandingWitness.String()
+	answered := n.GetError() == "" || n.GetStanding() == "sealed" // a node that answers reports a lost HSM or a wrong clock as its error
+	return n.GetSealed() && answered && n.GetStanding() != fsm.StandingWitness.String()
 }
 
 // sealedNodes are those that answer, could use keys, and wait for custodians.

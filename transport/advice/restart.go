@@ -13,7 +13,7 @@ import (
 
 // CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
 // waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum) or Sealed.
-// It reads only fields that release 1f413370 reports too, because it is needed before the first node is upgraded.
+// It needs only fields that release 1f413370 reports too, because it is used before the first node is upgraded.
 func CanRestart(s *vaultpb.StatusReply, id string) error {
 	refuse := func(k kind.Kind, why string) error {
 		return kind.New(k, fmt.Sprintf("do not restart node %s now: %s", id, why), map[string]string{kind.MetaTry: "conclave status"})
@@ -50,7 +50,8 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 	if leader == nil || s.GetLeaderless() != "" {
 		return "the cluster has no leader"
 	}
-	voters, left, missing := 0, 0, []string{}
+	var others []*vaultpb.NodeStatus
+	voters, missing := 0, []string{}
 	for _, n := range s.GetNodes() {
 		if !n.GetVoter() {
 			continue
@@ -61,9 +62,10 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 		case n.GetRole() == "unreachable", n.GetTerm() != leader.GetTerm(), n.GetStanding() == "no lease":
 			missing = append(missing, n.GetId())
 		default:
-			left++
+			others = append(others, n)
 		}
 	}
+	left := connectedWithout(others, id)
 	if left > voters/2 {
 		return ""
 	}
@@ -71,7 +73,25 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 	if len(missing) > 0 {
 		why += "; not in contact with the leader: " + strings.Join(missing, ", ")
 	}
+	if left < len(others) {
+		why += "; the other voters reach each other only through this node"
+	}
 	return why
+}
+
+// connectedWithout returns the most nodes that one of them still reaches, itself included, when another node relays nothing.
+// A node that reports no links is taken to reach all.
+func connectedWithout(nodes []*vaultpb.NodeStatus, relay string) (most int) {
+	for _, from := range nodes {
+		reached := 0
+		for _, to := range nodes {
+			if !slices.ContainsFunc(from.GetLinks(), func(l *vaultpb.NodeLink) bool { return l.GetTo() == to.GetId() && l.GetVia() == relay }) {
+				reached++
+			}
+		}
+		most = max(most, reached)
+	}
+	return most
 }
 
 // staysSealed says why the other nodes would not unseal a node, or returns "".

@@ -158,6 +158,9 @@ func TestTheLastKeeperOfANodeThatIsDownStays(t *testing.T) {
 
 func TestCanRestart(t *testing.T) {
 	type nodes = []*vaultpb.NodeStatus
+	cut := func(n nodes, via string) {
+		n[1].Links, n[2].Links = []*vaultpb.NodeLink{{To: "2", Silent: true, Via: via}}, []*vaultpb.NodeLink{{To: "1", Silent: true, Via: via}}
+	}
 	for name, c := range map[string]struct {
 		change func(nodes)
 		exit   int
@@ -168,6 +171,9 @@ func TestCanRestart(t *testing.T) {
 		"unknown":           {func(n nodes) { n[0].Id = "other" }, kind.ExitNotFound},
 		"another is down":   {func(n nodes) { n[1].Role = "unreachable" }, kind.ExitUnavailable},
 		"another is cut":    {func(n nodes) { n[1].Standing = "no lease" }, kind.ExitUnavailable},
+		"it is the relay":   {func(n nodes) { cut(n, "0") }, kind.ExitUnavailable},
+		"another relays":    {func(n nodes) { cut(n, "3") }, kind.ExitOK},
+		"its link is cut":   {func(n nodes) { n[1].Links = []*vaultpb.NodeLink{{To: "0", Silent: true, Via: "2"}} }, kind.ExitOK},
 		"two voters":        {func(n nodes) { n[1].Voter = false }, kind.ExitUnavailable},
 		"drained":           {func(n nodes) { n[0].Standing = "drained" }, kind.ExitSealed},
 		"sealed":            {func(n nodes) { n[0].Sealed = true }, kind.ExitSealed},

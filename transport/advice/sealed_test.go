@@ -9,8 +9,10 @@ import (
 
 func TestOnlyANodeThatCustodiansCanHelpIsSealed(t *testing.T) {
 	for node, want := range map[*vaultpb.NodeStatus]bool{
-		{Id: "sealed", Sealed: true}:                        true,
-		{Id: "unsealed"}:                                    false,
+		{Id: "sealed", Sealed: true}: true,
+		{Id: "lost its HSM", Sealed: true, Standing: "sealed", Error: "the HSM is lost"}: true,
+
+		{Id: "unsealed"}: false,
 		{Id: "witness", Sealed: true, Standing: "witness"}:  false,
 		{Id: "cut off", Sealed: true, Error: "unreachable"}: false,
 	} {
