@@ -75,6 +75,9 @@ func (h *HostCertificate) get() *tls.Certificate {
 	return h.current
 }
 
+// Leaf is the certificate that clients are shown now.
+func (h *HostCertificate) Leaf() *x509.Certificate { return h.get().Leaf }
+
 // HostCertificates are those of a node.
 type HostCertificates []*HostCertificate
 

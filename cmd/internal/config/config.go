@@ -356,8 +356,8 @@ func Parse(b []byte) (Config, error) {
 	return c, c.validate()
 }
 
-func (c Config) relativeTo(dir string) (Config, error) {
-	dir, err := filepath.Abs(dir)
+// paths returns the settings that name a file or a directory.
+func (c *Config) paths() []*string {
 	paths := []*string{&c.DataDir, &c.HSM.PIN.File, &c.Join.TokenFile, &c.Traces.CAFile, &c.Backup.Directory, &c.Archive.Directory}
 	for i := range c.HostCertificates {
 		paths = append(paths, &c.HostCertificates[i].Cert, &c.HostCertificates[i].Key)
@@ -365,7 +365,12 @@ func (c Config) relativeTo(dir string) (Config, error) {
 	for i := range c.Syslog {
 		paths = append(paths, &c.Syslog[i].CA, &c.Syslog[i].Cert, &c.Syslog[i].Key)
 	}
-	for _, p := range slices.Concat(paths, c.siemPaths(), c.HSM.Soft.paths()) {
+	return slices.Concat(paths, c.siemPaths(), c.HSM.Soft.paths())
+}
+
+func (c Config) relativeTo(dir string) (Config, error) {
+	dir, err := filepath.Abs(dir)
+	for _, p := range c.paths() {
 		if *p != "" && !filepath.IsAbs(*p) {
 			*p = filepath.Join(dir, *p)
 		}

@@ -3,14 +3,12 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -35,17 +33,6 @@ func Problems(path string) ([]string, Config) {
 		all = append(all, withLine(&doc, e))
 	}
 	return all, Config{}
-}
-
-// Warnings names the lines of a file that may not mean what they seem to. They are no errors, because releases started with such files.
-func Warnings(path string) (all []string) {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe cannot be read twice
-		return nil
-	}
-	if text, err := textfile.Read(path, maxFile); err == nil && checkPINShape(text) == nil {
-		_ = yamlfile.Decode(text, new(Config), yamlfile.Options{Warn: func(w string) { all = append(all, w) }}) // Load reports errors
-	}
-	return all
 }
 
 // apart lists joined errors, and those that the decoder collects.

@@ -185,7 +185,7 @@ func (c *checker) scalar(n *yaml.Node, t reflect.Type, field string) {
 		c.refuse(n, fmt.Sprintf(": %.40s must be %s", field, form))
 	case err != nil:
 		c.problems = append(c.problems, err)
-	case whole:
+	case whole, value.CanFloat() && n.ShortTag() == "!!int":
 		if err := WholeNumber(n.Value); err != nil {
 			c.doubt(n, fmt.Sprintf(": %.40s: %v", field, err), fmt.Sprintf("it is read as %v", value))
 		}

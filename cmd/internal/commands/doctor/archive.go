@@ -14,8 +14,12 @@ import (
 func (c *checkup) archive() Result {
 	const name = "archive"
 	a := c.cfg.Archive
-	if !a.Wanted() {
-		return absent(name, "this node has no archive, so its usage log will eventually fill up; see: conclave help archive")
+	switch {
+	case !a.Wanted() && c.cfg.Witness:
+		return absent(name, "a witness uses no keys, so it needs no archive")
+	case !a.Wanted():
+		return warn(name, "this node has no archive, so its usage log is lost with its disk, and will eventually fill up",
+			"set archive.directory; see: conclave help archive")
 	}
 	every := cmp.Or(a.Every, config.DefaultArchiveEvery)
 	if a.Directory == "" {
@@ -26,7 +30,7 @@ func (c *checkup) archive() Result {
 		}
 		return good(name, "every %s, to %s", every, a.Write[0])
 	}
-	if err := unix.Access(a.Directory, unix.R_OK|unix.W_OK|unix.X_OK); err != nil {
+	if err := accessDir(a.Directory, unix.R_OK|unix.W_OK); err != nil {
 		return fail(name, fmt.Sprintf("%s: %v", a.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")
 	}

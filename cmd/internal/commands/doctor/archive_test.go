@@ -9,7 +9,10 @@ import (
 
 func TestArchive(t *testing.T) {
 	c := healthy(t)
-	is(t, c.archive(), NotApplicable, "has no archive")
+	is(t, c.archive(), Warn, "has no archive")
+	c.cfg.Witness = true
+	is(t, c.archive(), NotApplicable, "witness")
+	c.cfg.Witness = false
 	c.cfg.Archive.Directory = t.TempDir()
 	c.device = func(path string) (uint64, error) { return uint64(len(path)), nil }
 	is(t, c.archive(), OK, "every 1h0m0s")

@@ -7,12 +7,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const backupsName = "backups"
+
 // backups looks whether the node can leave its backups where it is to leave them, and whether they would outlive its disk.
 func (c *checkup) backups() Result {
-	const name = "backups"
+	const name = backupsName
 	b := c.cfg.Backup
-	if !b.Wanted() {
-		return absent(name, "this node makes no automatic backups; configure backup on one or two nodes, or run conclave backup save")
+	switch {
+	case b.Wanted():
+	case c.saver != "":
+		return absent(name, "this node makes no automatic backups, but node %s does", c.saver)
+	case c.cfg.Witness:
+		return absent(name, "this witness makes no automatic backups")
+	default:
+		return warn(name, "this node makes no automatic backups, and no other node is known to make them",
+			"configure backup on one or two nodes, or run conclave backup save regularly; with client credentials, doctor asks the other nodes")
 	}
 	if b.Directory == "" {
 		if _, err := exec.LookPath(b.Command[0]); err != nil {
@@ -20,7 +29,7 @@ func (c *checkup) backups() Result {
 		}
 		return good(name, "every %s, to %s", b.Every, b.Command[0])
 	}
-	if err := unix.Access(b.Directory, unix.W_OK|unix.X_OK); err != nil {
+	if err := accessDir(b.Directory, unix.W_OK); err != nil {
 		return fail(name, fmt.Sprintf("%s: %v", b.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")
 	}

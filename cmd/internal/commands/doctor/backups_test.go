@@ -10,7 +10,7 @@ import (
 
 func TestBackups(t *testing.T) {
 	c := healthy(t)
-	is(t, c.backups(), NotApplicable, "no automatic backups")
+	is(t, c.backups(), Warn, "no automatic backups")
 	dir := t.TempDir()
 	c.cfg.Backup = config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 7}
 	c.device = func(path string) (uint64, error) { return uint64(len(path)), nil }

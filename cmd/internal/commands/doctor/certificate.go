@@ -163,6 +163,8 @@ func (c *checkup) clientAuthority() Result {
 	case c.member != nil && !slices.Equal(ca.Subject.Organization, []string{c.member.ClusterID}):
 		return warn(name, c.caller.CA+" is the CA of a different cluster than this node's",
 			"if the credentials are meant for this node's cluster: "+advice)
+	case status == Warn:
+		return warn(name, c.caller.CA+": "+dates, "get the current one: conclave pki authority --out FILE")
 	}
 	return good(name, "%s, %s", c.caller.CA, dates)
 }

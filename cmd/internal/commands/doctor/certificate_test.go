@@ -147,6 +147,12 @@ func TestClientCredentials(t *testing.T) {
 	must(t, os.Remove(c.caller.Cert))
 	is(t, c.clientCertificate(), Fail, "no such file")
 
+	ca, err := firstCertificate(cluster.CA())
+	must(t, err)
+	c.now = func() time.Time { return ca.NotAfter.Add(-time.Hour) }
+	is(t, c.clientAuthority(), Warn, "conclave pki authority")
+	c.now = time.Now
+
 	c.membership(t, nil, time.Now(), nil)
 	is(t, c.clientAuthority(), Warn, "different cluster")
 	must(t, os.WriteFile(c.caller.CA, []byte("nonsense"), 0o600))

@@ -25,8 +25,9 @@ func Command(env *cli.Env) *cobra.Command {
 		Use:   "doctor [--config node.yaml]",
 		Short: "Check this machine and suggest fixes",
 		Long: "Check this host for the node in --config (or CONCLAVE_CONFIG): configuration, data directory, clock source and " +
-			"synchronisation, ports and addresses, PIN file, memory locking, HSM, disk space, fsync and certificates. Also check the " +
-			"cluster, using the credentials in the environment. Without a configuration, only the credentials and the cluster are " +
+			"synchronisation, ports and addresses, PIN file, memory locking, HSM, disk space, fsync, certificates, the files of " +
+			"receivers, backups, the archive, and whether a running server uses keys. Also check the cluster and its alerts, " +
+			"using the credentials in the environment. Without a configuration, only the credentials and the cluster are " +
 			"checked.\n\nThe command changes nothing and shows no secrets. You can run it while the server is running or before its first " +
 			"start. Run it as the server's user.\n\nThe exit code is 1 if a check fails or, with --strict, gives a warning. Otherwise it is 0.",
 		Args: cobra.NoArgs,
@@ -63,6 +64,7 @@ type checkup struct {
 	server    int                 // pid of the node's running server; 0: none that the kernel shows
 	unusable  bool                // the caller's credentials are not to be read
 	shown     bool                // a server showed this node's certificate
+	saver     string              // another node that makes automatic backups, as the cluster says
 
 	devicePINInDoubt bool // a sealing device with a PIN has failed to unseal the keystore
 }
@@ -70,11 +72,15 @@ type checkup struct {
 // run makes all checks that apply.
 func (c *checkup) run(ctx context.Context, file string) []Result {
 	results := c.configuration(file)
-	if results[0].Status == OK {
+	if status := results[0].Status; status == OK || status == Warn {
 		results = append(results, c.node(ctx)...)
 	}
 	results = append(results, c.clientCredentials()...)
-	return append(results, c.reach(ctx)...)
+	results = append(results, c.reach(ctx)...)
+	if at := slices.IndexFunc(results, func(r Result) bool { return r.Name == backupsName }); at >= 0 && c.saver != "" {
+		results[at] = c.backups() // again, because the cluster has named a node that makes them
+	}
+	return results
 }
 
 // configuration loads the file. Without it nothing is known of the node.
@@ -84,13 +90,16 @@ func (c *checkup) configuration(file string) []Result {
 		return []Result{absent(name, "neither --config nor CONCLAVE_CONFIG: only the client's side is checked")}
 	}
 	problems, cfg := config.Problems(file)
-	if len(problems) == 0 {
-		c.cfg = cfg
-		return []Result{good(name, "%s, node %s", file, cfg.Node)}
-	}
+	c.cfg = cfg
 	var results []Result
 	for _, p := range problems {
 		results = append(results, fail(name, p, "correct "+file+"; the node's checks are skipped until this is fixed"))
+	}
+	for _, w := range config.Warnings(file) {
+		results = append(results, warn(name, w, "this is probably not what you meant: correct "+file))
+	}
+	if len(results) == 0 {
+		return []Result{good(name, "%s, node %s", file, cfg.Node)}
 	}
 	return results
 }
@@ -116,7 +125,8 @@ func (c *checkup) node(ctx context.Context) []Result {
 	}
 	results = append(results, c.pin(), c.keyProtection())
 	results = append(results, c.memory()...)
-	return append(results, c.hsm(ctx), c.nodeCertificate(), c.joinToken(), c.openFiles(), c.backups(), c.archive())
+	results = append(results, c.hsm(ctx), c.nodeCertificate(), c.joinToken(), c.openFiles(), c.backups(), c.archive(), c.running(ctx))
+	return append(results, c.namedFiles(ctx)...)
 }
 
 // firstCertificate is the first of a PEM file.

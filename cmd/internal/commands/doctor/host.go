@@ -93,6 +93,9 @@ func existing(path string) string {
 	}
 }
 
+// accessDir checks that a path is a directory which this user may enter, and use in the given ways.
+func accessDir(path string, ways uint32) error { return unix.Access(path+"/.", ways|unix.X_OK) }
+
 // ownerOf is the user who owns a file.
 func ownerOf(path string) (int, error) {
 	var s unix.Stat_t

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -40,6 +41,9 @@ func (c *checkup) ports() []port {
 	all := []port{{"api", c.cfg.API.Endpoint(), false, "h2"}, {"cluster", c.cfg.Cluster, false, "conclave-raft/1"}}
 	if c.cfg.Gossip.Bind != "" {
 		all = append(all, port{"gossip", c.cfg.Gossip, true, ""})
+	}
+	if c.cfg.Tang.Bind != "" {
+		all = append(all, port{"tang", c.cfg.Tang, false, ""})
 	}
 	if c.cfg.KMIP.Bind != "" {
 		all = append(all, port{"kmip", config.Endpoint{Bind: c.cfg.KMIP.Bind}, false, ""}) // it is not advertised
@@ -255,7 +259,12 @@ func (c *checkup) reach(ctx context.Context) []Result {
 			"start the nodes, and correct the client checks above: no address of CONCLAVE_ADDR answers this caller; on a node's machine, "+
 				"conclave health --config FILE shows which nodes are missing")}
 	}
-	results := []Result{c.overview(name, status), datacenters(status), network(status), anchors(status)}
+	for _, n := range status.GetNodes() {
+		if n.GetBackup() != nil && n.GetId() != c.cfg.Node {
+			c.saver = n.GetId()
+		}
+	}
+	results := []Result{c.overview(name, status), c.alerts(status), datacenters(status), network(status), anchors(status)}
 	results = append(results, c.each(ctx, status)...)
 	return append(results, versions(status), absent("cluster clock",
 		"not checked: the API does not report the clocks of nodes; check time synchronisation on each"))
@@ -296,14 +305,38 @@ func (c *checkup) overview(name string, s *vaultpb.StatusReply) Result {
 		found += ", sealed: " + strings.Join(sealed, ", ")
 	}
 	switch {
-	case s.GetLeader() == "":
+	case s.GetLeader() == "" || s.GetLeaderless() != "":
 		return warn(name, found, "without a leader nothing can be changed: "+s.GetLeaderless())
 	case s.GetRosterVersion() == 0:
 		return warn(name, found, "no key can be used before custodians generate the master key: conclave ceremony host")
 	case len(sealed) > 0:
 		return warn(name, found, "no key can be used there until custodians unseal: conclave ceremony unseal")
+	case !slices.ContainsFunc(s.GetNodes(), serves):
+		return warn(name, found+", and no node uses keys", "see why in the standing of each node: conclave status")
 	}
 	return good(name, "%s", found)
+}
+
+func serves(n *vaultpb.NodeStatus) bool { return n.GetStanding() == fsm.StandingServing.String() }
+
+func unreachable(n *vaultpb.NodeStatus) bool { return n.GetRole() == "unreachable" }
+
+// alerts names what conclave alerts shows, and the conditions that it will show if they last.
+func (c *checkup) alerts(s *vaultpb.StatusReply) Result {
+	const name = "alerts"
+	var names []string
+	for _, a := range s.GetAlerts() {
+		names = append(names, quote.Line(a.GetName()))
+	}
+	for _, is := range advice.Conditions(s, c.now()) {
+		if !(alert.Alert{Name: is.Name}).IsNotice() {
+			names = append(names, is.Name)
+		}
+	}
+	if slices.Sort(names); len(names) > 0 {
+		return warn(name, strings.Join(slices.Compact(names), ", "), "see what to do with: conclave alerts, and: conclave status")
+	}
+	return good(name, "none that this caller may see")
 }
 
 // datacenters says whether the cluster survives the loss of any one.
@@ -313,8 +346,10 @@ func datacenters(s *vaultpb.StatusReply) Result {
 	switch {
 	case len(risks) > 0:
 		return warn(name, "the cluster depends on a single datacenter", strings.Join(risks, "; "))
-	case s.GetLeader() == "" || len(s.GetNeededDatacenters()) > 0:
+	case s.GetLeader() == "" || s.GetLeaderless() != "" || len(s.GetNeededDatacenters()) > 0:
 		return absent(name, "there is only one datacenter, or no leader")
+	case !slices.ContainsFunc(s.GetNodes(), serves):
+		return absent(name, "not checked: no node uses keys")
 	}
 	return good(name, "the cluster survives the loss of any one")
 }
@@ -351,6 +386,9 @@ func anchors(s *vaultpb.StatusReply) Result {
 	if len(found) > 0 {
 		return warn(name, strings.Join(found, "; "), "keep a copy of its files, and find out who had the machine; see: conclave help audit")
 	}
+	if at := slices.IndexFunc(s.GetNodes(), unreachable); at >= 0 {
+		return absent(name, "not known for node %s, which does not answer", s.GetNodes()[at].GetId())
+	}
 	return good(name, "no node says that its usage log is behind its anchor")
 }
 
@@ -383,6 +421,9 @@ func witness(n *vaultpb.NodeStatus) bool { return n.GetStanding() == fsm.Standin
 
 func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus, patience time.Duration) Result {
 	name := "node " + n.GetId()
+	if witness(n) && n.GetError()+n.GetDiskTrouble() != "" {
+		return warn(name, quote.Line(or(n.GetError(), n.GetDiskTrouble())), "on the witness's machine: conclave health --config FILE")
+	}
 	if witness(n) {
 		return absent(name, "the witness serves no client; on its machine: conclave health --config FILE")
 	}
@@ -396,6 +437,9 @@ func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus, patience time.
 	if reply.GetNode() != n.GetId() {
 		return warn(name, fmt.Sprintf("node %s answers at its address %s", reply.GetNode(), n.GetAddr()), "correct api.advertise of both nodes")
 	}
+	if n.GetError() != "" {
+		return warn(name, quote.Line(n.GetError()), "read its log, and see: conclave status")
+	}
 	if n.GetDiskTrouble() != "" {
 		return warn(name, n.GetDiskTrouble(), "free space there or enlarge its disk")
 	}
@@ -404,6 +448,12 @@ func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus, patience time.
 	}
 	if n.GetSyslogTrouble() != "" {
 		return warn(name, n.GetSyslogTrouble(), "see: conclave help siem")
+	}
+	if why := n.GetBackup().GetError(); why != "" {
+		return warn(name, "its latest backup failed: "+quote.Line(why), "see: conclave help backup")
+	}
+	if !serves(n) {
+		return warn(name, fmt.Sprintf("answers at %s, but uses no keys: %s", n.GetAddr(), quote.Line(n.GetStanding())), "see: conclave status")
 	}
 	return good(name, "answers at %s", n.GetAddr())
 }
@@ -424,6 +474,9 @@ func versions(s *vaultpb.StatusReply) Result {
 	case 0:
 		return absent(name, "no node reports its version")
 	case 1:
+		if len(nodes) < len(s.GetNodes()) {
+			return absent(name, "%d of %d nodes run %s, and the others do not answer", len(nodes), len(s.GetNodes()), advice.Release(all[0]))
+		}
 		return good(name, "all of %d nodes run %s", len(nodes), advice.Release(all[0]))
 	}
 	return warn(name, strings.Join(nodes, ", "), "finish the upgrade: all nodes should run the same version")

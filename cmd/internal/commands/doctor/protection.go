@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
@@ -27,7 +28,7 @@ func (c *checkup) keyProtection() Result {
 	model, err := token.Model(c.cfg)
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return absent(protectionName, "unknown: %v", err)
+		return warn(protectionName, fmt.Sprintf("unknown: %v", err), "run this as the user who runs the server, and see the HSM check")
 	case protection.Of(model) == protection.SealedKeystore:
 		return c.sealedKeystore(model)
 	case c.cfg.HSM.Soft.SealedBy.IsSet():
@@ -87,6 +88,10 @@ func (c *checkup) checkUnseals(device config.SealingDevice) (lockable bool, err 
 func (c *checkup) hsm(ctx context.Context) Result {
 	if c.devicePINInDoubt {
 		return absent(hsmName, "not opened: see the %s check", protectionName)
+	}
+	path := datadir.TokenPath(c.cfg.DataDir)
+	if _, err := os.Stat(path); c.member != nil && c.cfg.HSM.Type == config.SoftType && errors.Is(err, fs.ErrNotExist) {
+		return fail(hsmName, "this node belongs to a cluster, but its token "+path+" is missing, so it cannot start", datadir.TokenBack)
 	}
 	return checkHSM(ctx, c.cfg)
 }

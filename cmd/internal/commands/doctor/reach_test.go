@@ -84,7 +84,34 @@ func TestReach(t *testing.T) {
 	is(t, find("network"), Warn, "the same datacenter label: dc1")
 	altered(func(s *vaultpb.StatusReply) { far(s); s.Nodes[1].Datacenter = "dc2" })
 	is(t, find("network"), OK, "dc1 to dc2 80ms; lease 10s; a revocation waits 12s")
+	altered(func(s *vaultpb.StatusReply) { s.Nodes[0].Standing, s.Nodes[1].Standing = "no lease", "drained" })
+	is(t, find("cluster"), Warn, "no node uses keys")
+	is(t, find("node n2"), Warn, "uses no keys: drained")
+	altered(func(s *vaultpb.StatusReply) {
+		s.Leaderless, s.NeededDatacenters = "n2 leads, but cannot reach this node", nil
+	})
+	is(t, find("cluster"), Warn, "cannot reach this node")
+	is(t, find("datacenters"), NotApplicable)
+	altered(func(s *vaultpb.StatusReply) {
+		s.Nodes[1].Sealed, s.Nodes[1].Standing, s.Nodes[1].Error = true, "sealed", "its HSM is lost"
+	})
+	is(t, find("cluster"), Warn, "sealed: n2")
+	is(t, find("node n2"), Warn, "its HSM is lost")
+	altered(func(s *vaultpb.StatusReply) {
+		s.Nodes[1] = &vaultpb.NodeStatus{Id: "n2", Standing: "witness", Role: "unreachable", Error: "it does not answer"}
+	})
+	is(t, find("node n2"), Warn, "it does not answer")
+	is(t, find("versions"), NotApplicable, "1 of 2 nodes")
+	is(t, find("anchors"), NotApplicable, "node n2")
+	altered(func(s *vaultpb.StatusReply) {
+		s.MasterExposure, s.Alerts = "copied", []*vaultpb.Alert{{Name: "keys-not-backed-up"}}
+		s.Nodes[1].Backup = &vaultpb.BackupStatus{Error: "no such directory"}
+	})
+	is(t, find("alerts"), Warn, "backup-failed, keys-not-backed-up, master-exposed")
+	is(t, find("node n2"), Warn, "no such directory")
+	is(t, c.backups(), NotApplicable, "node n2 does")
 	n1.Intercept(nil)
+	is(t, find("alerts"), OK)
 	is(t, find("anchors"), OK)
 	n2.Stop()
 	is(t, find("node n2"), Warn, "refused")

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		os.Exit(cli.Run(context.Background(), cli.Deps{
 			Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
 			Commands: commands.With(func(env *cli.Env) []*cobra.Command {
-				return []*cobra.Command{doctor.Command(env), server.InitCommand(), server.Command("v-test")}
+				return []*cobra.Command{doctor.Command(env), server.InitCommand(), server.HealthCommand(env), server.Command("v-test")}
 			}),
 		}, os.Args[1:]))
 	}})

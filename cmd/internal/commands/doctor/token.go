@@ -182,7 +182,8 @@ func (c *checkup) pin() Result {
 	path := source.File
 	pin, err := source.Read()
 	defer clear(pin)
-	if _, made := os.Lstat(datadir.TokenPath(c.cfg.DataDir)); errors.Is(err, os.ErrNotExist) && errors.Is(made, os.ErrNotExist) && c.cfg.HSM.Type == config.SoftType {
+	_, made := os.Lstat(datadir.TokenPath(c.cfg.DataDir))
+	if c.member == nil && errors.Is(err, os.ErrNotExist) && errors.Is(made, os.ErrNotExist) && c.cfg.HSM.Type == config.SoftType {
 		return besideToken(c, name, path, path+" does not exist yet; init or join creates it with a random PIN")
 	}
 	if err != nil {

@@ -1,0 +1,32 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// running asks the node's server over its socket, which needs no credentials.
+func (c *checkup) running(ctx context.Context) Result {
+	const name = "server"
+	report, err := nodesocket.AskHealth(ctx, c.cfg, "node")
+	switch {
+	case err != nil && c.server == 0 && !c.shown:
+		return absent(name, "it does not run")
+	case err != nil:
+		return warn(name, err.Error(), "run this as the user who runs the server, and read the server's log")
+	case c.cfg.Witness:
+		report.Trouble = "" // it never uses keys
+	}
+	troubles := slices.DeleteFunc([]string{report.Trouble, report.Disk, report.Logs}, func(text string) bool { return text == "" })
+	switch {
+	case len(troubles) > 0:
+		return warn(name, quote.Line(strings.Join(troubles, "; ")), "see what to do with: conclave status")
+	case c.cfg.Witness:
+		return good(name, "the witness runs")
+	}
+	return good(name, "it runs, and uses keys")
+}
