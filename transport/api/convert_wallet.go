@@ -25,10 +25,11 @@ func walletReply(w wallet.Wallet, err error) (*vaultpb.WalletReply, error) {
 }
 
 func listedWalletToPB(w wallet.Wallet) *vaultpb.Wallet {
-	a := w.Account
+	a, cluster := w.Account, w.State.Cluster()
 	return &vaultpb.Wallet{
 		Name: string(w.Key.Name), Chain: string(a.Chain), State: w.Key.PrimaryVersion().State.String(), Address: a.Address, Hd: a.HD(),
 		Network: a.Network, Script: a.Script, Held: w.State.Wallets().Held(w.Wallet), BackedUp: w.BackedUp,
+		LockedDown: cluster.Lockdown(w.Key) != nil,
 	}
 }
 

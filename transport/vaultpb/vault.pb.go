@@ -18827,6 +18827,7 @@ type Wallet struct {
 	Rules           *WalletRules           `protobuf:"bytes,10,opt,name=rules,proto3" json:"rules,omitempty"`
 	Limits          []*LimitUse            `protobuf:"bytes,11,rep,name=limits,proto3" json:"limits,omitempty"`
 	PendingRequests []string               `protobuf:"bytes,12,rep,name=pending_requests,json=pendingRequests,proto3" json:"pending_requests,omitempty"` // ids of the requests for transfers that wait for approval, or to be signed
+	LockedDown      bool                   `protobuf:"varint,20,opt,name=locked_down,json=lockedDown,proto3" json:"locked_down,omitempty"`               // a lockdown covers its key, so it signs nothing whatever its state
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -18943,6 +18944,13 @@ func (x *Wallet) GetPendingRequests() []string {
 		return x.PendingRequests
 	}
 	return nil
+}
+
+func (x *Wallet) GetLockedDown() bool {
+	if x != nil {
+		return x.LockedDown
+	}
+	return false
 }
 
 // LimitUse is how much of a limit is spent in the present window.
@@ -27887,7 +27895,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rTypedDataRule\x12\x1a\n" +
 	"\bcontract\x18\x01 \x01(\tR\bcontract\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1a\n" +
-	"\bapproval\x18\x03 \x01(\bR\bapproval\"\xeb\x02\n" +
+	"\bapproval\x18\x03 \x01(\bR\bapproval\"\x8c\x03\n" +
 	"\x06Wallet\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\tR\x05chain\x12\x14\n" +
@@ -27901,7 +27909,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05rules\x18\n" +
 	" \x01(\v2\x1e.conclave.vault.v1.WalletRulesR\x05rules\x123\n" +
 	"\x06limits\x18\v \x03(\v2\x1b.conclave.vault.v1.LimitUseR\x06limits\x12)\n" +
-	"\x10pending_requests\x18\f \x03(\tR\x0fpendingRequests\"\xc9\x01\n" +
+	"\x10pending_requests\x18\f \x03(\tR\x0fpendingRequests\x12\x1f\n" +
+	"\vlocked_down\x18\x14 \x01(\bR\n" +
+	"lockedDown\"\xc9\x01\n" +
 	"\bLimitUse\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x14\n" +
 	"\x05asset\x18\x02 \x01(\tR\x05asset\x12\x0e\n" +

@@ -29,6 +29,12 @@ func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
 			urgent = append(urgent, byVersion[v.Version])
 		}
 	}
+	switch c := i.State.Cluster(); {
+	case c.Lockdown(i.Record) != nil:
+		urgent = append(urgent, fmt.Sprintf("%s is locked down and issues nothing; see: conclave lockdown list", i.Key))
+	case c.Hold.Holds(i.Record):
+		urgent = append(urgent, fmt.Sprintf("%s is held and issues nothing; see: conclave key release", i.Key))
+	}
 	var ended endings
 	for one := range issuers.IssuedBy(i.Key, "") {
 		ended.note(one, i.State.Time())

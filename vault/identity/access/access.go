@@ -110,7 +110,7 @@ func (k *Keeper) ChangeGrants(ctx context.Context, c policy.Principal, id fsm.Re
 	}
 	done, err := k.plane.Order(ctx, c, id, cmd)
 	s = k.plane.State()
-	living := newCensus(s)
+	living := newCensus(s, c)
 	for _, asked := range cmd.Add {
 		if g := s.Access().Grant(asked.ID()); g != nil && err == nil {
 			added = append(added, living.listed(g))
@@ -179,7 +179,7 @@ func (k *Keeper) Grants(ctx context.Context, c policy.Principal, f Filter, after
 	if err != nil {
 		return nil, "", 0, err
 	}
-	living := newCensus(s)
+	living := newCensus(s, c)
 	for g := range s.Access().GrantsAfter(after) {
 		if !visible(g) {
 			continue
@@ -236,10 +236,11 @@ type census struct {
 	valid map[fsm.Who]bool
 }
 
-func newCensus(s *fsm.State) census {
-	n := census{s, map[fsm.Who]bool{}}
+// newCensus goes by the time of the call, because the log's time is up to an hour behind in an idle cluster.
+func newCensus(s *fsm.State, caller policy.Principal) census {
+	n, now := census{s, map[fsm.Who]bool{}}, max(s.Time(), caller.Call.At)
 	for _, c := range s.Certificates("", 0) {
-		if c.RevokedAt == 0 && !s.Time().After(c.End()) {
+		if c.RevokedAt == 0 && !now.After(c.End()) && !s.Compromises().Stolen(c.Key) {
 			n.valid[fsm.WhoOf(fsm.ActorOf(s.ClusterID(), c.Role, c.Name))] = true
 		}
 	}

@@ -106,7 +106,7 @@ func (q Query) answer(s *fsm.State, c policy.Principal) (Explanation, error) {
 	}
 	asked.From, asked.At, asked.Factor = cmp.Or(q.From, asked.From), cmp.Or(q.At, asked.At), asked.Factor || q.Factor
 	e := explain(s, asked)
-	if gone := newCensus(s).gone(e.Who); q.As != "" && gone != "" && asked.ID.Role() != fsm.RoleCustodian {
+	if gone := newCensus(s, c).gone(e.Who); q.As != "" && gone != "" && asked.ID.Role() != fsm.RoleCustodian {
 		e.refuse(gone)
 	}
 	if token := s.CertificateRecord(c.Serial); q.As == "" && c.ByToken() && d.Has(fsm.Admits) {
@@ -246,7 +246,7 @@ func (k *Keeper) WhoCan(ctx context.Context, c policy.Principal, action, path st
 	case on.Name != "" && on.Key == nil && on.Class == "": // a path
 		on = within(fsm.Scope(on.Name))
 	}
-	search := search{census: newCensus(s), deed: d, on: on}
+	search := search{census: newCensus(s, c), deed: d, on: on}
 	for _, g := range search.touching() {
 		if g.Deny {
 			search.denies = append(search.denies, g)

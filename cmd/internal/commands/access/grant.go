@@ -153,6 +153,9 @@ func may(o cli.Object) any {
 
 func conditions(o cli.Object) any {
 	var all []string
+	if limit, is := o.Get(labelLimit).(string); is {
+		return limit
+	}
 	if o.Get("factor") == true {
 		all = append(all, map[bool]string{false: "with a second factor", true: "without a second factor"}[o.Get("deny") == true])
 	}
@@ -195,6 +198,11 @@ func grantsList(e *cli.Env) *cobra.Command {
 	var unused *durationpb.Duration
 	var orphaned, overdue, inReview bool
 	c := &cobra.Command{Use: "list", Short: "List your own grants, and those of the paths that you oversee", Args: cobra.NoArgs}
+	c.Long = `List your own grants and deny rules, and those of the paths that you oversee. The list also shows the access that the label users
+gives to the keys that you may see: in the table with the ID "label", and in JSON under "labels". Change that access with conclave key
+update. The filters --unused, --orphaned, --overdue and --in-review list only grants.
+
+The roles of administrators and auditors come with their certificates (see conclave pki list). conclave who-can shows all three sources.`
 	q := grantFilter(e, c)
 	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		all, err := impact.AllGrants(cmd.Context(), c, q)
@@ -219,7 +227,11 @@ func grantsList(e *cli.Env) *cobra.Command {
 		if orphaned {
 			table.Brief = append(slices.Clone(ruleColumns), cli.At("orphaned"))
 		}
-		return e.ShowItems(cli.Message(all.ProtoReflect()), table)
+		listed := cli.Message(all.ProtoReflect())
+		if unused == nil && !orphaned && !overdue && !inReview {
+			listed = withLabels(cmd.Context(), e, c, q, listed)
+		}
+		return e.ShowItems(listed, table)
 	})
 	c.Flags().Var(cli.Period{Into: &unused}, "unused",
 		"only grants for key use that are older than this period, such as 90d, and that the usage logs show as unused during it")

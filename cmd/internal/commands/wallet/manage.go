@@ -16,11 +16,14 @@ import (
 func listCommand(e *cli.Env) *cobra.Command {
 	pages := cli.Paging{None: "there is no wallet that you may see"}
 	state := cli.Column{Title: "STATE", Value: func(o cli.Object) any {
+		if o.Get("locked_down") == true {
+			o = o.With("lockdown", "in force") // as a key has it
+		}
 		return cli.Stopped(cli.TextOf(o.Get("state")), o)
 	}}
 	layout := cli.Layout{
 		Brief: []cli.Column{cli.At("name"), cli.At("chain"), state, cli.At("address")},
-		Wide:  cli.ColumnsOf("name", "chain", "network", "script", "hd", "state", "held", "backed_up", "address"),
+		Wide:  cli.ColumnsOf("name", "chain", "network", "script", "hd", "state", "held", "locked_down", "backed_up", "address"),
 	}
 	c := &cobra.Command{
 		Use: "list", Short: "List the wallets that you may see", Args: cobra.NoArgs,
@@ -48,6 +51,9 @@ func showWallet(e *cli.Env, reply *vaultpb.WalletReply, err error) error {
 	chain, state := strings.Join(strings.Fields(w.GetChain()+" "+w.GetNetwork()+" "+w.GetScript()), ", "), w.GetState()
 	if w.GetHd() {
 		chain += fmt.Sprintf(", HD with %d addresses", w.GetRules().GetAddresses())
+	}
+	if w.GetLockedDown() {
+		state += ", locked down"
 	}
 	if w.GetHeld() {
 		state += ", held until its approvers release it"
