@@ -53,6 +53,9 @@ func TestARestoreSaysWhichKeysDoNotWork(t *testing.T) {
 					t.Errorf("%s: want %q, and no word of the key that works:\n%s", log, want, &said)
 				}
 			}
+			if !begun.State.Wallets().Of("hot").BackedUp {
+				t.Errorf("%s: a wallet that came from a backup is in none", log)
+			}
 			if wallets := begun.State.Wallets(); wallets.Uses(wallets.Of("hot"))[0].Spent != spent {
 				t.Errorf("%s: the wallet has spent %+v, want %s", log, wallets.Uses(wallets.Of("hot")), spent)
 			}

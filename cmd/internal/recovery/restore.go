@@ -306,6 +306,12 @@ func (r *Restoration) fill(
 	if err := r.takeAgain(s, key); err != nil {
 		return err
 	}
+	if backedUp := (fsm.RecordWalletBackup{Index: r.saved.Index}); len(state.Wallets().FirstIn(backedUp.Index)) > 0 {
+		// A backup cannot contain the record of itself, so its newest wallets would warn that they are in none.
+		if err := s.apply(s.State().Applied()+1, backedUp, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
+			return err
+		}
+	}
 	s.membership = members.Alone(state.ClusterID(), *signed.Newcomer)
 	return s.install()
 }
