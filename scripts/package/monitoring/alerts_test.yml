@@ -354,6 +354,11 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-clients-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-short"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="lease-too-short"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="datacenter-mislabelled"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="link-relayed"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-long"}', values: 1+0x5}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2m
@@ -373,6 +378,11 @@ tests:
           - {labels: '{alertname="ConclaveKmipClientsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveNetworkTimersShort"}', value: 1}
+          - {labels: '{alertname="ConclaveLeaseTooShort"}', value: 1}
+          - {labels: '{alertname="ConclaveDatacenterMislabelled"}', value: 1}
+          - {labels: '{alertname="ConclaveLinkRelayed"}', value: 1}
+          - {labels: '{alertname="ConclaveNetworkTimersLong"}', value: 1}
 
   - name: each event of misuse is an alert of its own, until it is acknowledged
     interval: 1m
