@@ -134,8 +134,9 @@ const (
 // BoundsInvocations reports whether keys of an algorithm have the bound of AES-GCM.
 func BoundsInvocations(algorithm string) bool { return strings.HasSuffix(algorithm, "-gcm") }
 
-// CountsAsUse reports whether a is counted against a key's use budget.
-func (a Action) CountsAsUse() bool { return a.Deed().Has(Counted) }
+// CountsAsUse reports whether a is counted against a key's use budget. A rescue is not, because a client could use the budget up
+// first. Each rescue needs approvers instead.
+func (a Action) CountsAsUse() bool { return a.Deed().Has(Counted) && a != OpSignRescue }
 
 // CountsAsInvocation reports whether a is an invocation of the authenticated encryption function.
 func (a Action) CountsAsInvocation() bool { return a == OpEncrypt || a == OpDataKey }

@@ -52,6 +52,9 @@ type ChangeRequest struct {
 
 	// With is the requester's certificate as it was issued, or his token. An administrator can issue another to the same name, and that one spends nothing.
 	With string `cbor:"10,keyasint,omitempty"`
+
+	// WayOut marks a request that gets a wallet out of trouble. Those are counted apart, so that no others can take their room.
+	WayOut bool `cbor:"20,keyasint,omitempty" level:"3"`
 }
 
 // Consent is one person's approval.
@@ -116,6 +119,7 @@ func (x *execution) approved() error {
 		return r.By == next.By && r.With == next.With && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
 	})
 	if i < 0 {
+		next.WayOut = x.asksForWayOut()
 		return next.open(x, all)
 	}
 	r := all[i]
@@ -242,10 +246,11 @@ func (x *execution) why(first string) string {
 	return strings.TrimPrefix(strings.Join(all, "; "), "; ")
 }
 
-func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
+// room refuses a request that the open ones leave no room for.
+func (r *ChangeRequest) room(all []*ChangeRequest, now Time) error {
 	own, open, resets := 0, 0, 0
 	for _, other := range all {
-		if other.Open(x.state.now) {
+		if other.Open(now) && other.WayOut == r.WayOut {
 			if open++; other.By == r.By {
 				own++
 			}
@@ -258,8 +263,17 @@ func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
 		return refuse(CodeLimit, "%d second-factor resets are waiting for approval, which is the limit: "+
 			"an administrator can request yours (conclave factor reset WHO)", resets)
 	}
-	if own >= MaxOpenRequests || open >= maxChangeRequests && r.By.Role() != RoleAdministrator {
+	// Administrators decide how many identities the cluster has issued, but one attacker can pose as any number of foreign ones.
+	exempt := r.By.Role() == RoleAdministrator || r.WayOut && r.By.Role() != RoleForeign
+	if own >= MaxOpenRequests || open >= maxChangeRequests && !exempt {
 		return refuse(CodeLimit, "this needs approval, and too many requests are open (%d of yours, %d in all): withdraw some with conclave request reject", own, open)
+	}
+	return nil
+}
+
+func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
+	if err := r.room(all, x.state.now); err != nil {
+		return err
 	}
 	for _, old := range all {
 		if x.state.changeRequests.Len() >= maxChangeRequests && !old.Open(x.state.now) {

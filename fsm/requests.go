@@ -78,6 +78,8 @@ func (x *execution) admissibleRequest() error {
 	case x.state.requests.of(x.entry.Actor) >= quota:
 		return refuse(CodeLimit, "%d requests from one identity within %s is the limit: wait, or spread them over identities; "+
 			"suspending, revoking, draining and sealing still work", quota, RequestHorizon)
+	case x.approvesWayOut():
+		return nil
 	}
 	return roomForRequest(x.state.requests.ordinary.Len())
 }

@@ -61,8 +61,9 @@ type windowIndex struct {
 
 // What windows.totals counts for each wallet, beside amounts.
 const (
-	spendCount     = "spends"
-	allowanceCount = "allowances"
+	spendCount      = "spends"
+	allowanceCount  = "allowances"
+	withdrawalCount = "withdrawals"
 )
 
 // expiring is a record that changes at a time.
@@ -348,18 +349,24 @@ func (u *withdrawal) put(s *State) {
 		before.remove(s)
 	}
 	s.withdrawals.Set(u.id(), u)
+	u.link(s)
+}
+
+func (u *withdrawal) link(s *State) {
 	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
+	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(1))
 }
 
 func (u *withdrawal) remove(s *State) {
 	s.withdrawals.Delete(u.id())
 	s.windows.ends.Delete(u.endID())
+	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(-1))
 }
 
 func (u *withdrawal) expire(s *State) { u.remove(s) }
 
 func (s *restoration) restoreWithdrawal(u *withdrawal) error {
-	s.state.windows.ends.Set(u.endID(), expiring{u.Until, u})
+	u.link(s.state)
 	return nil
 }
 

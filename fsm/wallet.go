@@ -63,6 +63,9 @@ func (ws Wallets) Of(name KeyName) *Wallet {
 	return w
 }
 
+// Count is the number of wallets.
+func (ws Wallets) Count() int { return ws.state.wallets.Len() }
+
 // All yields the wallets by name, after a name ("": from the start).
 func (ws Wallets) All(after KeyName) iter.Seq[*Wallet] {
 	return func(yield func(*Wallet) bool) {

@@ -14,6 +14,7 @@ import (
 type decision struct {
 	*SignTransfer
 	state  *State
+	level  uint32 // the feature level whose rules apply
 	op     Action
 	key    *Key
 	wallet *Wallet
@@ -25,6 +26,8 @@ type decision struct {
 	before   *spend    // that it joins
 	known    *signing  // of the same transfer in that spend; nil if it is not a fee bump or a repeat
 	signing  signing
+	waived   bool // below WayOutLevel: its payments are taken for a cancellation, and do not count
+	crowded  bool // its spend has no room for another transfer
 
 	approval string // why the wallet's approvers must agree; empty: they need not
 	limits   []LimitUse
@@ -36,8 +39,12 @@ func (w *Wallet) chain(id uint64) chainView {
 }
 
 // decide applies a wallet's rules. Op is OpSignTransfer or OpSignRescue.
-func (ws Wallets) decide(c *SignTransfer, op Action) (d decision, err error) {
-	d = decision{SignTransfer: c, state: ws.state, op: op}
+func (ws Wallets) decide(c *SignTransfer, op Action) (decision, error) {
+	return ws.decideAt(ws.state.FeatureLevel(), c, op)
+}
+
+func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action) (d decision, err error) {
+	d = decision{SignTransfer: c, state: ws.state, level: level, op: op}
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
@@ -81,6 +88,9 @@ func (d *decision) prepare() {
 	d.fee = d.chain.Fees.DataPerByte.units(coin.Decimals)
 	d.fee.Mul(d.fee, big.NewInt(int64(d.Size))).Add(d.fee, d.Fee.Int())
 
+	d.before, d.payments = d.state.Wallets().replaced(d.SignTransfer, hash), t.Payments
+	d.known = d.before.signing(hash)
+
 	d.terms = Terms{Family: d.chain.family.inTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
 	for _, p := range slices.Concat(t.Payments, t.Inner) {
 		if a, listed := d.chain.asset(p.Token); listed && !slices.Contains(d.terms.Assets, a) {
@@ -88,26 +98,30 @@ func (d *decision) prepare() {
 		}
 	}
 	if ceiling := d.chain.Fees.PerTransaction.units(coin.Decimals); d.Size > 0 {
-		if d.op == OpSignRescue && d.fee.Cmp(ceiling) > 0 { // it may have to outbid an attacker, and approvers see the fee
+		if d.fee.Cmp(ceiling) > 0 && (d.op == OpSignRescue || d.outbids()) { // it may have to outbid an attacker, and approvers see the fee
 			ceiling = d.fee
 		}
 		d.terms.FeeCeiling = UnitsOf(ceiling)
 	}
 
-	d.before, d.payments = d.state.Wallets().replaced(d.SignTransfer, hash), t.Payments
-	toItself := !slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.Own })
-	if d.chain.family.exclusion == byInputs && len(d.before.Signings) > 0 && toItself && d.before.signing(hash) == nil {
-		d.payments = nil // it cancels a transaction by paying one of its inputs back to the wallet
+	if d.level < WayOutLevel && d.takenForCancellation() {
+		d.payments, d.waived = nil, len(t.Payments) > 0
 	}
 	d.signing = signing{Transfer: hash, Payments: d.payments, Fee: UnitsOf(d.fee), ID: d.ID, At: d.state.now, Rules: d.wallet.Revision}
-	if d.known = d.before.signing(hash); d.known != nil {
-		if len(d.known.Payments) == 0 { // a fee bump of such a cancellation
-			d.payments, d.signing.Payments = nil, nil
-		}
+	if d.known != nil {
 		if a := d.known.Approval; a != nil && d.fee.Cmp(a.FeeCeiling.Int()) <= 0 {
 			d.signing.Approval = a
 		}
 	}
+}
+
+// takenForCancellation is the rule of feature level 2, where a replacement that pays only the wallet counts nothing, whatever it adds.
+func (d *decision) takenForCancellation() bool {
+	if d.known != nil {
+		return len(d.known.Payments) == 0
+	}
+	toItself := !slices.ContainsFunc(d.Transfer.Payments, func(p Payment) bool { return !p.Own })
+	return d.chain.family.exclusion == byInputs && len(d.before.Signings) > 0 && toItself
 }
 
 func (d *decision) chainName() string { return d.wallet.Account.Chain.chainName(d.Transfer.ChainID) }
@@ -135,6 +149,9 @@ func (d *decision) byRescue() error {
 		return refuse(CodeState, "wallet %s is %s, and signs only transfers to its rescue address %s", d.Name, state, to)
 	}
 	d.needsApprovers(fmt.Sprintf("the wallet is %s, and this rescues its funds", state))
+	if d.level >= WayOutLevel { // each new signing has an approval, and that bounds them
+		return nil
+	}
 	return d.bySignings()
 }
 
@@ -193,12 +210,15 @@ func (d *decision) byLimits() error {
 		if counted := before[id]; counted != nil {
 			total.Sub(total, counted)
 		}
-		if l.PerTransaction.exceededBy(own[id], a.Decimals) {
+		if above := l.PerTransaction.exceededBy(own[id], a.Decimals); above && d.outbids() {
+			d.needsApprovers("this outbids what the wallet has signed, and exceeds the limit on one transaction's fee")
+		} else if above {
 			err = cmp.Or(err, d.forbid("%s %s is more than the limit of %s per transaction", a.format(own[id]), what, l.PerTransaction))
 		}
 		if l.PerPeriod.exceededBy(total, a.Decimals) {
-			exhausted = cmp.Or(exhausted, refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
-				d.Name, a.format(own[id]), what, decimalOf(spent, a.Decimals), l.PerPeriod, d.wallet.Rules.Period))
+			refusal := refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
+				d.Name, a.format(own[id]), what, decimalOf(spent, a.Decimals), l.PerPeriod, d.wallet.Rules.Period)
+			exhausted = cmp.Or(exhausted, d.unlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
 		}
 		if !d.bumpsUnapproved() && l.ApprovalAfter.exceededBy(total, a.Decimals) {
 			d.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", what, l.ApprovalAfter, l.Asset, d.wallet.Rules.Period))
@@ -219,7 +239,8 @@ func (d *decision) byLimits() error {
 // bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs
 // none either, whatever was spent since.
 func (d *decision) bumpsUnapproved() bool {
-	return d.known != nil && d.known.Rules == d.wallet.Revision && (d.known.Approval == nil || !d.known.Approval.Wallet)
+	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
+	return counted && d.known.Rules == d.wallet.Revision && (d.known.Approval == nil || !d.known.Approval.Wallet)
 }
 
 // touchedLimits lists the limits that the payments count against.
@@ -296,13 +317,16 @@ func (d *decision) byWithdrawal() error {
 	return nil
 }
 
-// byRoom bounds what the state keeps. It never stands in the way of a cancellation or a fee bump.
+// byRoom bounds what the state keeps. It never stands in the way of a fee bump.
 func (d *decision) byRoom() error {
 	own, all := d.state.windows.count(d.Name, spendCount), max(d.state.spends.Len(), d.state.withdrawals.Len())
+	if d.level >= WayOutLevel { // ids can outlast their spends, and one wallet must not fill the table of all
+		own = max(own, d.state.windows.count(d.Name, withdrawalCount))
+	}
 	grows := len(d.before.Signings) == 0 || d.known == nil && d.Transfer.Withdrawal != ""
 	if grows && (own >= MaxSpends || all >= MaxAllSpends) {
-		return refuse(CodeLimit, "wallet %s has %d transactions inside its period, and all wallets have %d; the limits are %d and %d",
-			d.Name, own, all, MaxSpends, MaxAllSpends)
+		const format = "wallet %s has %d transactions inside its period, and all wallets have %d; the limits are %d and %d"
+		return d.unlessWayOut("the number of transactions in one period", refuse(CodeLimit, format, d.Name, own, all, MaxSpends, MaxAllSpends))
 	}
 	allowances := d.state.windows.count(d.Name, allowanceCount)
 	for _, p := range d.payments {
@@ -323,10 +347,12 @@ func (d *decision) bySignings() error {
 	if d.Transfer.Kind == KindCancellation || len(d.payments) == 0 && d.chain.family.exclusion == byInputs {
 		room *= 2
 	}
-	if d.known == nil && len(d.before.Signings) >= room {
-		return refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings))
+	if d.known != nil || len(d.before.Signings) < room || d.level >= WayOutLevel && d.Transfer.plainCancellation() {
+		return nil
 	}
-	return nil
+	d.crowded = true
+	return d.unlessWayOut("the number of transfers for one nonce or input",
+		refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings)))
 }
 
 // classRules are the approvals that the key's class demands for each use, unless this transfer has had them.
@@ -342,7 +368,9 @@ type Assessment struct {
 	Result   Result     // CodeOK, or the refusal
 	Approval string     // why approvers must agree first; empty: they need not
 	Limits   []LimitUse // that it counts against, as they would be afterwards
-	decision decision
+	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.
+	Supersedes []string
+	decision   decision
 }
 
 // Assess decides about a transaction as SignTransfer or SignRescue would at the state's time, and changes nothing.

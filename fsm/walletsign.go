@@ -136,6 +136,11 @@ func (c SignTransfer) sign(x *execution) error {
 	if d.known == nil || d.known.ID != c.ID {
 		x.emit(Event{Subject: WalletSubject(c.Name), SubjectID: string(d.key.ID), Version: d.key.Primary, To: "signed", Detail: d.detail()})
 	}
+	if d.level >= WayOutLevel {
+		for _, r := range d.superseded(x.entry.Actor) {
+			r.end(x, RequestOutdated, ReasonSuperseded)
+		}
+	}
 	return nil
 }
 

@@ -3,6 +3,7 @@ package advice
 import (
 	"fmt"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -25,6 +26,14 @@ func RaisableTo(s *vaultpb.StatusReply) uint32 {
 // a cluster that stays at its level to allow a rollback is healthy.
 func Notices(s *vaultpb.StatusReply) []string {
 	next := RaisableTo(s)
+	if s.GetWallets() > 0 && s.GetFeatureLevel() < fsm.WayOutLevel {
+		first := ""
+		if next == 0 {
+			first = " once every node is upgraded and answers"
+		}
+		return []string{fmt.Sprintf("the cluster has wallets, and below feature level %d a compromised client can get round a limit or "+
+			"block a cancellation; raise the level soon%s, which ends the rollback: conclave level raise", fsm.WayOutLevel, first)}
+	}
 	if next == 0 {
 		return nil
 	}

@@ -39,3 +39,17 @@ func TestWhenARaiseIsPossible(t *testing.T) {
 		}
 	}
 }
+
+func TestAClusterWithWalletsIsUrgedToRaiseItsLevel(t *testing.T) {
+	for _, c := range []struct {
+		wallets            uint64
+		level, understands uint32
+		urged, mustUpgrade bool
+	}{{1, 2, 3, true, false}, {1, 2, 2, true, true}, {0, 2, 3, false, false}, {1, 3, 3, false, false}} {
+		s := &vaultpb.StatusReply{Wallets: c.wallets, FeatureLevel: c.level, Nodes: []*vaultpb.NodeStatus{{Understands: c.understands}}}
+		said := strings.Join(advice.Notices(s), "\n")
+		if strings.Contains(said, "has wallets") != c.urged || strings.Contains(said, "is upgraded") != c.mustUpgrade {
+			t.Errorf("%+v: %q", c, said)
+		}
+	}
+}

@@ -8250,6 +8250,7 @@ type StatusReply struct {
 	RevocationWait *durationpb.Duration `protobuf:"bytes,81,opt,name=revocation_wait,json=revocationWait,proto3" json:"revocation_wait,omitempty"`
 	// The same for restrictions on keys of class low, and for those on more than one key; absent if there is no such key.
 	RevocationWaitLow *durationpb.Duration `protobuf:"bytes,82,opt,name=revocation_wait_low,json=revocationWaitLow,proto3" json:"revocation_wait_low,omitempty"`
+	Wallets           uint64               `protobuf:"varint,90,opt,name=wallets,proto3" json:"wallets,omitempty"` // number of keys that are wallets
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -8485,6 +8486,13 @@ func (x *StatusReply) GetRevocationWaitLow() *durationpb.Duration {
 		return x.RevocationWaitLow
 	}
 	return nil
+}
+
+func (x *StatusReply) GetWallets() uint64 {
+	if x != nil {
+		return x.Wallets
+	}
+	return 0
 }
 
 // Alert is a condition that needs attention, or an event of misuse. Only an event names a key or a person.
@@ -26941,7 +26949,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"shared_key\x18\x04 \x01(\fR\tsharedKey\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\"\x0f\n" +
-	"\rStatusRequest\"\xe2\t\n" +
+	"\rStatusRequest\"\xfc\t\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +
@@ -26977,7 +26985,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06alerts\x18F \x03(\v2\x18.conclave.vault.v1.AlertR\x06alerts\x12<\n" +
 	"\flease_length\x18P \x01(\v2\x19.google.protobuf.DurationR\vleaseLength\x12B\n" +
 	"\x0frevocation_wait\x18Q \x01(\v2\x19.google.protobuf.DurationR\x0erevocationWait\x12I\n" +
-	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\"\xec\x01\n" +
+	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\x12\x18\n" +
+	"\awallets\x18Z \x01(\x04R\awallets\"\xec\x01\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x12\n" +

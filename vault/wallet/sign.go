@@ -46,7 +46,7 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 		return j, err
 	}
 	if j.Decoded, err = a.decode(name, r); err == nil {
-		j.assessment = s.Wallets().Assess(&j.Command, j.use.Op)
+		j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
 	}
 	return j, err
 }
@@ -122,6 +122,9 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 
 // sign commits inside the guard's use, so that the guard's deciding check comes after the commit.
 func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
+	if err := k.withdraw(ctx, j); err != nil {
+		return Signed{}, err
+	}
 	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, _ guard.Selected) (err error) {
 		signatures := make([][]byte, len(j.Inputs))
 		for i, in := range j.Inputs {
@@ -141,6 +144,17 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 	}
 	signed.Index = selected.Index
 	return signed, nil
+}
+
+// withdraw closes the caller's requests that the job supersedes, at a feature level whose state machine would leave them open.
+func (k *Keeper) withdraw(ctx context.Context, j job) error {
+	for _, id := range j.assessment.Supersedes {
+		_, err := k.plane.OrderOnce(ctx, j.use.Caller, fsm.DecideRequest{ID: id, Reason: fsm.ReasonSuperseded})
+		if refused, is := errors.AsType[*control.Refused](err); err != nil && (!is || refused.Code != fsm.CodeConflict) { // not closed already
+			return fmt.Errorf("withdrawing request %s, which would pay this transfer a second time: %w", id, err)
+		}
+	}
+	return nil
 }
 
 // Explanation is what Sign would do with a request.

@@ -149,6 +149,7 @@ type Status struct {
 	Generation uint32
 	Index      uint64 // of this node's state
 	Keys       fsm.KeyCount
+	Wallets    int
 	Rotation   *seal.Progress // nil: the master was never rotated
 	Drills     []fsm.Drill    // that are overdue; for those who may know the custodians
 	Exposure   string         // see fsm.Ceremonies.Exposure; for the same
@@ -183,6 +184,7 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 	if s.HeldSince().IsZero() {
 		st.Cluster.Hold = nil // the last held key was released
 	}
+	st.Wallets = s.Wallets().Count()
 	st.Keys.Living -= len(s.Keys(fsm.OwnKeys, "", control.MaxPage))
 	st.Rotation = seal.ProgressOf(s)
 	if policy.Authorize(s, c, fsm.ReadCeremonies, fsm.Resource{}) == nil || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil {

@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"fmt"
+)
+
+// Vet is Assess for a node that is about to propose the command for an identity. Below WayOutLevel it makes up for Apply as far as a
+// proposer can: it may change c.Consumes, and it names the requests that must be withdrawn first. It cannot see the entries that are
+// committed between this state and the command.
+func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
+	a := ws.Assess(c, op)
+	if ws.state.FeatureLevel() >= WayOutLevel {
+		return a
+	}
+	if d := &a.decision; d.crowded && (op == OpSignRescue || c.Transfer.plainCancellation()) || d.uncounted() {
+		c.Consumes = apart(c)
+		a = ws.Assess(c, op)
+	}
+	if a.Result.Code == CodeOK && a.Approval == "" {
+		for _, r := range a.decision.superseded(by) {
+			a.Supersedes = append(a.Supersedes, r.ID())
+		}
+	}
+	return a
+}
+
+// uncounted reports whether the decision has taken payments for a cancellation, although they need approvers, are not allowed, or
+// exceed what their spend counts already.
+func (d *decision) uncounted() bool {
+	if !d.waived || d.op != OpSignTransfer {
+		return false
+	}
+	full, err := d.state.Wallets().decideAt(WayOutLevel, d.SignTransfer, d.op)
+	if err != nil || full.approval != "" {
+		return true
+	}
+	counted, fees := d.before.charges(d.wallet), d.wallet.total(d.chain.ChainID, nil)
+	for id, n := range full.signing.charges(d.wallet, d.chain) {
+		if id != fees && (counted[id] == nil || n.Cmp(counted[id]) > 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// apart names what a transaction consumes so that only the fee bumps of its transfer join it. It then counts in full beside the
+// transactions that it replaces, which is never too little, and their number does not stop it.
+func apart(c *SignTransfer) []string {
+	transfer, all := c.Transfer.hash(), make([]string, len(c.Consumes))
+	for i, consumed := range c.Consumes {
+		all[i] = fmt.Sprintf("apart/%x", sha256.Sum256(append(transfer[:], consumed...)))
+	}
+	return all
+}

@@ -1,0 +1,96 @@
+package fsm
+
+import (
+	"bytes"
+	"math/big"
+	"slices"
+)
+
+// WayOutLevel is the feature level from which Apply keeps the invariants in vault/wallet/DESIGN.md. Below it, see Wallets.Vet.
+const WayOutLevel = 3
+
+// wayOut reports whether the transaction takes back what the wallet has signed: it cancels a transaction inside the window, or only
+// revokes allowances. It moves nothing but its fee.
+func (d *decision) wayOut() bool {
+	t := &d.Transfer
+	pays := slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.revokes() })
+	cancels, revokes := t.Kind == KindCancellation && len(d.before.Signings) > 0, t.Kind == KindTransfer && len(t.Payments) > 0 && !pays
+	return d.level >= WayOutLevel && (cancels || revokes)
+}
+
+// unlessWayOut returns the refusal of a bound that a client can fill. A way out goes to the approvers instead.
+func (d *decision) unlessWayOut(bound string, refusal error) error {
+	if !d.wayOut() {
+		return refusal
+	}
+	d.needsApprovers("this cancels or revokes what the wallet has signed, and exceeds " + bound)
+	return nil
+}
+
+// outbids reports whether a way out may exceed the limit on one transaction's fee. A client can sign at that limit, and a chain only
+// accepts a replacement that pays more, so it may pay up to twice the fee of any transaction that it replaces.
+func (d *decision) outbids() bool {
+	atLeastHalf := func(g signing) bool { return d.fee.Cmp(new(big.Int).Lsh(g.Fee.Int(), 1)) <= 0 }
+	return d.wayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
+		p, has := d.state.windows.consumed.Get(inWallet(d.Name, consumed))
+		return has && slices.ContainsFunc(p.Signings, atLeastHalf)
+	})
+}
+
+// plainCancellation reports whether the transfer is a cancellation without a withdrawal id. All of those in a spend are one signing.
+func (t *Transfer) plainCancellation() bool { return t.Kind == KindCancellation && t.Withdrawal == "" }
+
+// asksForWayOut reports whether the entry's request is for a rescue, a cancellation or a revocation, or for a command that one of
+// them may need first.
+func (x *execution) asksForWayOut() bool {
+	if x.state.FeatureLevel() < WayOutLevel {
+		return false
+	}
+	switch c := x.entry.Command.(type) {
+	case SignRescue, SetWalletRules, ReleaseWallet:
+		return true
+	case SignTransfer:
+		d, _ := x.state.Wallets().decide(&c, OpSignTransfer) // it has passed on a copy of the state
+		return d.wayOut()
+	}
+	return false
+}
+
+// approvesWayOut reports whether the entry approves such a request. Only an approver can, once, so these entries are few.
+func (x *execution) approvesWayOut() bool {
+	c, is := x.entry.Command.(DecideRequest)
+	if !is || !c.Approve {
+		return false
+	}
+	r := x.state.Approvals().Request(c.ID)
+	return r != nil && r.WayOut
+}
+
+// superseded lists an identity's open requests for a transfer that is about to be signed without approvers. Each of them would pay
+// the transfer a second time. A fee bump of what was allowed before supersedes nothing: the request is then for another payment.
+func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
+	if d.op != OpSignTransfer || d.signing.Approval != nil || d.bumpsUnapproved() {
+		return nil
+	}
+	var transfer []byte
+	d.state.changeRequests.Scan(func(_ string, r *ChangeRequest) bool {
+		if r.By != by || !r.Open(d.state.now) {
+			return true
+		}
+		if transfer == nil {
+			transfer = must(encoding.Marshal(&d.Transfer))
+		}
+		if !bytes.Contains(r.Command, transfer) { // so that a full queue does not cost every signature 64 decodings
+			return true
+		}
+		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
+		if c, is := asked.(SignTransfer); is && c.Name == d.Name && c.Transfer.hash() == d.signing.Transfer {
+			all = append(all, r)
+		}
+		return true
+	})
+	return all
+}
+
+// ReasonSuperseded is why a request is closed when its transfer has passed without it.
+const ReasonSuperseded = "the transfer needs no approval any more, and is signed without this request"
