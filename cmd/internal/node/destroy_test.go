@@ -289,6 +289,9 @@ func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
 				!strings.Contains(err.Error(), "was offline when a key was destroyed; call another node") {
 				t.Errorf("it says: %v", err)
 			}
+			if standing := w.statusOf("n3").Standing; standing == "serving" || n3.vault.Seal.Holds() && !n3.facts().NoLease {
+				t.Errorf("the status says %q, or its alerts take it for serving", standing)
+			}
 			if len(w.robbed(n3).finds(keys[i], n3.cfg.DataDir)) == 0 {
 				t.Error("the key is not on its disk, so nothing is proved")
 			}
