@@ -81,9 +81,9 @@ func (n need) or(other need) need {
 	return n
 }
 
-// needOf is the highest level that a command needs, by its action or by a field that is set.
+// needOf is the highest level that a command needs, by its action, by a field that is set, or by a destination.
 func needOf(c Command, d *Deed) need {
-	action := need{d.Level(), string(d.Action)}
+	action := need{d.Level(), string(d.Action)}.or(needOfDestinations(c))
 	if field := needOfValue(reflect.ValueOf(c)); field.level > action.level {
 		return need{field.level, fmt.Sprintf("%s with %s", d.Action, field.what)}
 	}

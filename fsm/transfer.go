@@ -69,7 +69,7 @@ func (p Payment) destination() string {
 func (p Payment) revokes() bool { return p.Allowance != NoAllowance && p.Amount == "" }
 
 func (p Payment) valid() bool {
-	return (p.Token == "" || isAddress(p.Token)) && isAddress(p.To) && p.Amount.valid() && p.Allowance <= AddsAllowance
+	return (p.Token == "" || isAddress(p.Token)) && isDestination(p.To) && p.Amount.valid() && p.Allowance <= AddsAllowance
 }
 
 func (t *Transfer) check() error {

@@ -87,6 +87,18 @@ func (ws Wallets) approval(a Approvers) Approval {
 	return rule
 }
 
+// Approvers lists the members of the group that approves for a wallet; nil for any other key.
+func (ws Wallets) Approvers(name KeyName) (all []Who) {
+	w := ws.Of(name)
+	if w == nil {
+		return nil
+	}
+	for _, m := range ws.state.Approvals().members(ws.approval(w.Rules.Approvers), nil) {
+		all = append(all, m.Who)
+	}
+	return all
+}
+
 // approvals lists the distinct rules of all wallets' approvers.
 func (ws Wallets) approvals() (all []Approval) {
 	seen := map[Approvers]bool{}

@@ -185,7 +185,7 @@ func (r *WalletRules) Check(a Account) error {
 		return invalid("messages: a %s wallet signs no messages", family.title)
 	case slices.Contains(r.Messages, ""):
 		return invalid("messages: an empty beginning would allow every message")
-	case r.Rescue != "" && !isAddress(r.Rescue):
+	case r.Rescue != "" && !isDestination(r.Rescue):
 		return invalid("rescue: %q is not an address", clip(r.Rescue))
 	}
 	if size := len(must(encoding.Marshal(r))); size > maxRules {
@@ -279,7 +279,7 @@ func (l Limit) check(c chainView, grouped map[[2]string]bool) error {
 		return invalid("confirmed_by is not an Ed25519, P-256 or P-384 public key")
 	}
 	for _, to := range l.To {
-		if group := to == ToAny || to == ToOwn; group && len(l.To) > 1 || !group && !isAddress(to) {
+		if group := to == ToAny || to == ToOwn; group && len(l.To) > 1 || !group && !isDestination(to) {
 			return invalid("to must be a list of addresses, or only %s, or only %s", ToAny, ToOwn)
 		}
 		if grouped[[2]string{l.Asset, to}] {

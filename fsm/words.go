@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
@@ -25,7 +26,25 @@ func Words(c Command) []string {
 	return all
 }
 
+// Effect picks from the Words of a wallet's transfer what tells it from others in a list: its first payment, or else what it calls or
+// says. It is empty for other commands.
+func Effect(words []string) string {
+	for _, name := range []string{"pays: ", "the Safe pays: ", "contract: ", "message: "} {
+		named := slices.DeleteFunc(slices.Clone(words), func(word string) bool { return !strings.HasPrefix(word, name) })
+		if len(named) > 1 {
+			return fmt.Sprintf("%s, and %d more", named[0], len(named)-1)
+		} else if len(named) == 1 {
+			return named[0]
+		}
+	}
+	return ""
+}
+
 var wordBegins = regexp.MustCompile(`([a-z])([A-Z])`)
+
+func fieldWord(f reflect.StructField) string {
+	return strings.ToLower(wordBegins.ReplaceAllString(f.Name, "${1}_${2}"))
+}
 
 func words(all *[]string, name string, v reflect.Value) {
 	if v.IsZero() {
@@ -50,7 +69,7 @@ func words(all *[]string, name string, v reflect.Value) {
 	for i := range v.NumField() {
 		field, inner := v.Type().Field(i), name
 		if !field.Anonymous || field.Type.Kind() != reflect.Struct {
-			inner = strings.TrimPrefix(name+"."+strings.ToLower(wordBegins.ReplaceAllString(field.Name, "${1}_${2}")), ".")
+			inner = strings.TrimPrefix(name+"."+fieldWord(field), ".")
 		}
 		words(all, inner, v.Field(i))
 	}

@@ -86,7 +86,8 @@ func requestReply(r access.Request, index uint64, err error) (*vaultpb.RequestRe
 func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 	name := func(w fsm.Who) string { return string(w) }
 	return &vaultpb.ChangeRequest{
-		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Why, Requester: r.Requester, ExpiresAt: stamp(r.ExpiresAt()),
+		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Notes(),
+		Requester: r.Requester, ExpiresAt: stamp(r.ExpiresAt()),
 		Repeat: fsm.Repeated(r.Command), EndedBy: string(r.EndedBy), EndedAt: stamp(r.EndedAt), EndReason: r.Reason,
 		Epoch: r.Epoch, OpenedIndex: r.Index, Command: r.ChangeRequest.Command, Basis: r.Basis[:],
 		Quorums: each(r.Quorums, func(q access.Quorum) *vaultpb.Quorum {

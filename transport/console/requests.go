@@ -63,6 +63,14 @@ func (r request) Terms() (all []term) {
 	return all
 }
 
+// Notes returns the lines that the node adds to the command.
+func (r request) Notes() []string {
+	return strings.FieldsFunc(r.GetWhy(), func(c rune) bool { return c == '\n' })
+}
+
+// Effect returns what a wallet's transfer does, in one line.
+func (r request) Effect() string { return fsm.Effect(r.Fields) }
+
 // Open reports whether it has not ended.
 func (r request) Open() bool { return r.GetState() == "waiting" || r.GetState() == "approved" }
 

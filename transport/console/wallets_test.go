@@ -34,6 +34,11 @@ func TestAWalletsPageHasItsLimitsAndPendingTransfers(t *testing.T) {
 	}
 	v.get("wallets").says("treasury/hot", w.GetWallet().GetAddress(), "not in a backup")
 	v.get("wallet?name=treasury/hot").says("24 hours", "17 of 20", "pays: 3 ETH to "+to, "fee at most: 0.02 ETH")
+	v.get("requests").says("pays: 3 ETH to " + to)
+	rules := w.GetWallet().GetRules()
+	rules.Period, rules.Rescue = durationpb.New(time.Hour), "0x"+strings.Repeat("6", 40)
+	_, err := admin.SetWalletRules(t.Context(), &vaultpb.SetWalletRulesRequest{Name: "treasury/hot", Rules: rules})
+	v.get("request?id="+kind.Metadata(err)[kind.MetaRequest]).says("period changes from 24h", "rescue changes from unset")
 	v.get("key?name=treasury/hot").says("never rotates")
 
 	other := loggedIn(t, c, c.Issue(fsm.RoleUser, "app", time.Hour, 0)).get("wallet?name=treasury/hot").says("17 of 20", "1 not shown here")

@@ -120,6 +120,34 @@ func TestANodeSignsUnderTheCallersRightsAndTheRules(t *testing.T) {
 	expect(t, shop("", call("personal_sign", `"0x68656c6c6f"`, `"`+first+`"`, `""`)), signature)
 }
 
+func TestTheChainIDIsAnsweredWhereItIsUnambiguous(t *testing.T) {
+	api := transporttest.Start(t).Client(nil)
+	create := func(name, family string, ids ...uint64) {
+		rules := &vaultpb.WalletRules{Period: durationpb.New(time.Hour)}
+		for _, id := range ids {
+			rules.Chains = append(rules.Chains, &vaultpb.ChainRules{ChainId: id, Fees: &vaultpb.FeeRules{PerTransaction: "1", PerPeriod: "1"}})
+		}
+		must(api.CreateWallet(t.Context(), &vaultpb.CreateWalletRequest{Name: name, Chain: family, Rules: rules}))
+	}
+	ask := func(path string) string {
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(t.Context(), "POST", "/rpc/ethereum"+path, strings.NewReader(call("eth_chainId")))
+		ethereum.New(api).ServeHTTP(w, r)
+		return w.Body.String()
+	}
+	create("btc", "bitcoin", 0)
+	for _, path := range []string{"", "/btc", "/absent"} {
+		expect(t, ask(path), "-32000")
+	}
+	create("a", "ethereum", 8453)
+	create("b", "ethereum", 8453)
+	expect(t, ask(""), `"result":"0x2105"`)
+	create("both", "ethereum", 10, 1)
+	expect(t, ask(""), "-32602", "[1 10 8453]", "name one")
+	expect(t, ask("/both"), "-32602", "[1 10]")
+	expect(t, ask("/a"), `"result":"0x2105"`)
+}
+
 func TestTheAgentServesHTTPAndIPCOnOneSocket(t *testing.T) {
 	c, first, _ := start(t)
 	dir := must(os.MkdirTemp("", "agent")) // a socket's path must be short
@@ -136,7 +164,7 @@ func TestTheAgentServesHTTPAndIPCOnOneSocket(t *testing.T) {
 
 	conn := must(net.Dial("unix", socket))
 	defer func() { _ = conn.Close() }()
-	must(io.WriteString(conn, call("eth_accounts")+"\n["+call("eth_chainId")+"]"))
+	must(io.WriteString(conn, call("eth_accounts")+"\n["+call("eth_gasPrice")+"]"))
 	replies := bufio.NewReader(conn)
 	expect(t, must(replies.ReadString('\n')), first)
 	expect(t, must(replies.ReadString('\n')), `[{`, "-32601")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -22,6 +23,7 @@ type method struct {
 
 var methods = map[string]method{
 	"eth_accounts":         {0, "[]", (*Server).accounts},
+	"eth_chainId":          {0, "[]", (*Server).chainID},
 	"eth_signTransaction":  {1, "[transaction]", (*Server).signTransaction},
 	"eth_sign":             {2, "[address, message]", (*Server).signMessage},
 	"personal_sign":        {2, "[message, address]", (*Server).personalSign},
@@ -69,20 +71,70 @@ func (o options) request() *vaultpb.SignTransactionRequest {
 	return r
 }
 
-func (s *Server) accounts(ctx context.Context, _ []json.RawMessage, o options) (json.RawMessage, error) {
-	addresses := []string{}
+const family = "ethereum"
+
+// signable lists the Ethereum wallets with which the caller may sign.
+func (s *Server) signable(ctx context.Context) (all []*vaultpb.Wallet, _ error) {
 	for list := (&vaultpb.ListWalletsRequest{Signable: true}); ; {
 		page, err := s.wallets.ListWallets(ctx, list)
 		if err != nil {
 			return nil, err
 		}
-		for _, w := range page.GetItems() {
-			if w.GetChain() == "ethereum" && (o.Wallet == "" || o.Wallet == w.GetName()) {
-				addresses = append(addresses, w.GetAddress())
+		all = append(all, slices.DeleteFunc(page.GetItems(), func(w *vaultpb.Wallet) bool { return w.GetChain() != family })...)
+		if list.PageToken = page.GetNextPageToken(); list.PageToken == "" {
+			return all, nil
+		}
+	}
+}
+
+// maxCompared bounds the wallets whose rules one eth_chainId reads. Some libraries call it before every signature.
+const maxCompared = 100
+
+// chainID answers if the rules of the named wallet, or else of all that the caller may sign with, have exactly one chain between them.
+func (s *Server) chainID(ctx context.Context, _ []json.RawMessage, o options) (_ json.RawMessage, err error) {
+	wallets := []*vaultpb.Wallet{{Name: o.Wallet}}
+	if o.Wallet == "" {
+		if wallets, err = s.signable(ctx); err != nil {
+			return nil, err
+		}
+	}
+	const name = "name one in the URL, as in " + endpoint + "/NAME"
+	if len(wallets) > maxCompared {
+		return nil, badParams("you have more than %d wallets: %s", maxCompared, name)
+	}
+	var ids []uint64
+	for _, w := range wallets {
+		reply, err := s.wallets.GetWallet(ctx, &vaultpb.GetWalletRequest{Name: w.GetName()})
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range reply.GetWallet().GetRules().GetChains() {
+			if reply.GetWallet().GetChain() == family && !slices.Contains(ids, c.GetChainId()) {
+				ids = append(ids, c.GetChainId())
 			}
 		}
-		if list.PageToken = page.GetNextPageToken(); list.PageToken == "" {
-			break
+	}
+	switch slices.Sort(ids); {
+	case len(ids) == 0:
+		return nil, kind.New(kind.NotFound, "there is no chain id: this needs an Ethereum wallet of yours whose rules list a chain", nil)
+	case len(ids) == 1:
+		return fmt.Appendf(nil, `"0x%x"`, ids[0]), nil
+	case len(wallets) > 1:
+		return nil, badParams("the chain is ambiguous, because your wallets have the chains %d: %s", ids, name)
+	}
+	return nil, badParams("the chain is ambiguous, because wallet %s has the chains %d: set the chain id in your client",
+		wallets[0].GetName(), ids)
+}
+
+func (s *Server) accounts(ctx context.Context, _ []json.RawMessage, o options) (json.RawMessage, error) {
+	wallets, err := s.signable(ctx)
+	if err != nil {
+		return nil, err
+	}
+	addresses := []string{}
+	for _, w := range wallets {
+		if o.Wallet == "" || o.Wallet == w.GetName() {
+			addresses = append(addresses, w.GetAddress())
 		}
 	}
 	if o.Path != "" && len(addresses) > 0 {

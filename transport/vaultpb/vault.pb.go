@@ -14531,12 +14531,14 @@ func (x *RequestReply) GetIndex() uint64 {
 // Request in fsm/warrant), and its id is a prefix of the hash. An approver should recompute both, and derive the description from the
 // command, before signing.
 type ChangeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // waiting, approved, expired, executed, rejected, withdrawn, outdated
-	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	Words         []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
-	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`     // why it needs approval, if that is not evident from the command
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State  string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // waiting, approved, expired, executed, rejected, withdrawn, outdated
+	Action string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Words  []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
+	// why it needs approval, if that is not evident from the command. Except in a list, an open request for a wallet's rules has another
+	// line for each difference from the rules in force.
+	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
 	Requester     string                 `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	Quorums       []*Quorum              `protobuf:"bytes,8,rep,name=quorums,proto3" json:"quorums,omitempty"` // all must be reached
@@ -19787,7 +19789,7 @@ type SignTransactionRequest struct {
 	Transaction   string                 `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`              // the JSON object of eth_signTransaction
 	TypedData     string                 `protobuf:"bytes,3,opt,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"` // the JSON object of EIP-712
 	Message       []byte                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                      // a plain message (EIP-191)
-	Psbt          []byte                 `protobuf:"bytes,5,opt,name=psbt,proto3" json:"psbt,omitempty"`                            // binary, base64 or hex
+	Psbt          []byte                 `protobuf:"bytes,5,opt,name=psbt,proto3" json:"psbt,omitempty"`                            // of version 0 or 2, in binary, base64 or hex
 	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`                            // Ethereum: the sender's address, which is checked; empty: the transaction's, or whichever the path leads to
 	Path          string                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                            // Ethereum: the sender's path in an HD wallet; empty: 0/0
 	ToPath        string                 `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum: the recipient's path, if it is one of the wallet's own addresses

@@ -32,7 +32,7 @@ type Question struct {
 // Answer is what the grants say.
 type Answer struct {
 	Allowed bool
-	// Through is what allows it unless it is denied: the role of his certificate, or the key's label. Empty: neither.
+	// Through is what allows it unless it is denied: a role, the key's label, or ThroughWallet. Empty: none of these.
 	Through string
 	// Conditional: the answer may be another for the next call, under the same state.
 	Conditional bool
@@ -55,6 +55,8 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 		a.Through = "role " + string(role)
 	case (role == fsm.RoleUser || role == fsm.RoleForeign) && q.On.Key != nil && fsm.RoleUser.Has(q.Deed) && slices.ContainsFunc(q.On.Key.Users(), q.is):
 		a.Through = "label " + fsm.UsersLabel
+	case q.On.Key != nil && forApprovers(q.Deed, q.On.Key) && slices.Contains(s.Wallets().Approvers(q.On.Key.Name), fsm.WhoOf(q.ID)):
+		a.Through = ThroughWallet
 	}
 	allowed, denied := a.Through != "", false
 	q.grants(s, func(g *fsm.Grant) {
@@ -83,6 +85,15 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 	})
 	a.Allowed, a.wantsFactor, a.forbidden = allowed && !denied, a.wantsFactor && !denied, denied
 	return a
+}
+
+// ThroughWallet is the Answer.Through of an approver who reads their wallet.
+const ThroughWallet = "rules of the wallet, as an approver"
+
+// forApprovers reports whether a key has approvers who may do something without a grant. They cannot judge a transfer without the
+// wallet's rules, limits and history.
+func forApprovers(d *fsm.Deed, k *fsm.Key) bool {
+	return d.Action == fsm.ReadKey && k.Kind().Allows(fsm.OpSignTransfer)
 }
 
 // outranks reports whether the identity has a grant to which a deny gives way.
@@ -135,14 +146,14 @@ func Sieve(s *fsm.State, p Principal, a fsm.Action) func(*fsm.Key) bool {
 		return func(*fsm.Key) bool { return true }
 	}
 	me := fsm.WhoOf(p.ID)
-	groups := "@" + me.Authority() + "/"
+	groups, deed := "@"+me.Authority()+"/", a.Deed()
 	return func(k *fsm.Key) bool {
 		for _, scope := range scopes {
 			if class, is := scope.Class(); is && class == k.Class || scope.Contains(fsm.Scope(k.Name)) {
 				return true
 			}
 		}
-		return slices.ContainsFunc(k.Labels, func(l fsm.Label) bool {
+		return forApprovers(deed, k) || slices.ContainsFunc(k.Labels, func(l fsm.Label) bool {
 			return l.Name == fsm.UsersLabel && (strings.Contains(l.Value, string(me)) || strings.Contains(l.Value, groups))
 		})
 	}

@@ -45,10 +45,11 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err != nil {
 		return j, err
 	}
-	if j.Decoded, err = a.decode(name, r); err == nil {
-		j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
+	if j.Decoded, err = a.decode(name, r); err != nil {
+		return j, err
 	}
-	return j, err
+	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
+	return j, control.Refusal(s.Admits(j.Command.Command(j.use.Op)))
 }
 
 func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (fsm.KeyName, error) {

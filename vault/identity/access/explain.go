@@ -305,6 +305,9 @@ func (f search) holders(ctx context.Context) (all []Holder) {
 	if fsm.RoleUser.Has(f.deed) {
 		all = append(all, f.labelled(ctx)...)
 	}
+	if f.deed.Action == fsm.ReadKey {
+		all = append(all, f.approvers()...)
+	}
 	for _, g := range f.grants {
 		if !f.deed.Grantable() || !g.Covers(f.deed, "") {
 			continue
@@ -344,6 +347,32 @@ func (f search) labelled(ctx context.Context) (all []Holder) {
 					seen[user] = true
 					all = append(all, f.holder(fsm.Who(user), through, &fsm.Grant{Rule: fsm.Rule{Scope: fsm.Scope(k.Name)}}))
 				}
+			}
+		}
+	}
+	return all
+}
+
+// approvers are those of the wallet, or of any wallet of the path.
+func (f search) approvers() (all []Holder) {
+	wallets := f.state.Wallets()
+	if f.on.Key != nil {
+		for _, who := range wallets.Approvers(f.on.Key.Name) {
+			all = append(all, f.holder(who, policy.ThroughWallet, nil))
+		}
+	}
+	if len(f.on.Scopes) == 0 {
+		return all
+	}
+	scope, seen := f.on.Scopes[0], map[fsm.Who]bool{}
+	for w := range wallets.All("") {
+		if !scope.Contains(fsm.Scope(w.Key)) && scope != fsm.ScopeOfClass(f.state.KeyRecord(w.Key).Class) {
+			continue
+		}
+		for _, who := range wallets.Approvers(w.Key) {
+			if !seen[who] {
+				seen[who] = true
+				all = append(all, f.holder(who, policy.ThroughWallet, &fsm.Grant{Rule: fsm.Rule{Scope: fsm.Scope(w.Key)}}))
 			}
 		}
 	}

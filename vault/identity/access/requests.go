@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -25,6 +26,13 @@ type Request struct {
 	State   string // one of the above, or how it ended
 	Command fsm.Command
 	Quorums []Quorum
+	// Difference is that of a wallet's rules. It can be long, so lists leave it out.
+	Difference []string
+}
+
+// Notes are what approvers must know beside the command, a line for each.
+func (r Request) Notes() string {
+	return strings.TrimPrefix(strings.Join(append([]string{r.Why}, r.Difference...), "\n"), "\n")
 }
 
 // Quorum is how far one rule of a request has come.
@@ -98,7 +106,9 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 	if r == nil || !maySee(s, c, r) {
 		return Request{}, 0, fmt.Errorf("%w: there is no such request, or you are not among its approvers with this credential", guard.ErrNotFound)
 	}
-	return k.request(s, r), s.Applied(), nil
+	found := k.request(s, r)
+	found.Difference = s.Wallets().Difference(r)
+	return found, s.Applied(), nil
 }
 
 // Decide approves a request, rejects it or withdraws it.

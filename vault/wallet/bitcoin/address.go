@@ -1,11 +1,11 @@
 package bitcoin
 
 import (
-	"bytes"
-	"slices"
+	"strings"
 
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
 	"github.com/btcsuite/btcd/btcutil"
+	"github.com/btcsuite/btcd/btcutil/bech32"
 	"github.com/btcsuite/btcd/chaincfg"
 	"github.com/btcsuite/btcd/txscript"
 
@@ -74,25 +74,47 @@ func ParseAddress(n Network, text string) (string, error) {
 		return "", err
 	}
 	if len(text) <= maxAddress {
-		if decoded, err := btcutil.DecodeAddress(text, networks[n]); err == nil {
-			script, _ := txscript.PayToAddrScript(decoded) // without a script there is no address below
-			// Writing it back refuses other networks, bare public keys and witness programs that the library misreads.
-			if address := n.address(script); address != "" && bytes.EqualFold([]byte(address), []byte(text)) {
-				return address, nil
-			}
+		// Writing it back refuses other networks, bare public keys, and the checksum of another witness version.
+		if address := n.address(n.scriptOf(text)); address != "" && strings.EqualFold(address, text) {
+			return address, nil
 		}
 	}
 	return "", invalid("address", "%.90q is not an address on %s", text, n)
 }
 
-var addressClasses = []txscript.ScriptClass{
-	txscript.PubKeyHashTy, txscript.ScriptHashTy, txscript.WitnessV0PubKeyHashTy, txscript.WitnessV0ScriptHashTy, txscript.WitnessV1TaprootTy,
+// scriptOf returns what an address would pay; nil if it cannot be decoded. btcutil knows only the witness programs that are in use, so
+// those are left to its bech32 package.
+func (n Network) scriptOf(text string) (script []byte) {
+	if _, data, _, err := bech32.DecodeGeneric(text); err == nil && len(data) > 0 {
+		if program, err := bech32.ConvertBits(data[1:], 5, 8, false); err == nil {
+			script, _ = txscript.NewScriptBuilder().AddInt64(int64(data[0])).AddData(program).Script()
+		}
+	} else if decoded, err := btcutil.DecodeAddress(text, networks[n]); err == nil {
+		script, _ = txscript.PayToAddrScript(decoded)
+	}
+	return script
+}
+
+// witnessAddress follows BIP-350: version 0 has two lengths and bech32, and the versions 1 to 16 have any length and bech32m.
+func (n Network) witnessAddress(version int, program []byte) string {
+	encode := bech32.EncodeM
+	if version == 0 {
+		if encode = bech32.Encode; len(program) != 20 && len(program) != 32 {
+			return ""
+		}
+	}
+	data, _ := bech32.ConvertBits(program, 8, 5, true) // neither fails for these widths
+	address, _ := encode(networks[n].Bech32HRPSegwit, append([]byte{byte(version)}, data...))
+	return address
 }
 
 // address returns the empty string for a script that has none.
 func (n Network) address(script []byte) string {
+	if version, program, err := txscript.ExtractWitnessProgramInfo(script); err == nil {
+		return n.witnessAddress(version, program)
+	}
 	class, addresses, _, err := txscript.ExtractPkScriptAddrs(script, networks[n])
-	if err != nil || len(addresses) != 1 || !slices.Contains(addressClasses, class) {
+	if err != nil || len(addresses) != 1 || class != txscript.PubKeyHashTy && class != txscript.ScriptHashTy {
 		return ""
 	}
 	return addresses[0].EncodeAddress()

@@ -6,5 +6,5 @@
 // wallet's too. Signatures cover all inputs and outputs.
 //
 // Scripts, addresses and signature hashes are btcd's. The PSBT and its transactions are parsed here, because btcd's parser allocates
-// what a length field asks for, does not name the field in its errors, and drops entries when it writes a PSBT back.
+// what a length field asks for, does not name the field in its errors, drops entries when it writes a PSBT back, and has no version 2.
 package bitcoin

@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/btcsuite/btcd/wire"
 
@@ -68,7 +70,7 @@ var (
 	}
 )
 
-// packet is a PSBT of version 0, with every entry that it came with.
+// packet is a PSBT of version 0 or 2, with every entry that it came with.
 type packet struct {
 	tx              *wire.MsgTx
 	global          section
@@ -113,7 +115,20 @@ func binaryPSBT(file []byte) ([]byte, error) {
 			return raw, nil
 		}
 	}
-	return nil, invalid("PSBT", "it is not a PSBT in binary, base64 or hex; a raw transaction lacks the amounts that a signer must check")
+	return nil, invalid("PSBT", "%s", notAPSBT(text))
+}
+
+// notAPSBT says what a text without white space is instead.
+func notAPSBT(text string) string {
+	switch first, _ := utf8.DecodeRuneInString(text); {
+	case first == '{' || first == '[':
+		return "it is JSON; give only the PSBT in it, which jq -r .psbt prints from a reply of Bitcoin Core"
+	case strings.ContainsRune("\"'`“‘", first):
+		return "it is in quotes; remove them, or print it with jq -r"
+	case strings.HasPrefix(text, "cHNidP"), strings.HasPrefix(strings.ToLower(text), hex.EncodeToString([]byte(magic))):
+		return "it begins like a PSBT, but its base64 or hex is cut short or has other characters in it"
+	}
+	return "it is not a PSBT in binary, base64 or hex; a raw transaction lacks the amounts that a signer must check"
 }
 
 func parsePSBT(file []byte) (*packet, error) {
@@ -125,27 +140,54 @@ func parsePSBT(file []byte) (*packet, error) {
 	if p.global, err = readSection(c, "global section", globalKeys); err != nil {
 		return nil, err
 	}
-	if version, stated := p.global.get(globalVersion); stated && !bytes.Equal(version, make([]byte, 4)) {
-		return nil, invalid("PSBT version", "only version 0 is supported")
+	version, stated := p.global.get(globalVersion)
+	switch {
+	case !stated || string(version) == "\x00\x00\x00\x00":
+		err = p.readVersion0(c)
+	case string(version) == "\x02\x00\x00\x00":
+		err = p.readVersion2(c)
+	default:
+		err = invalid("PSBT version", "only the versions 0 and 2 are supported")
 	}
-	if p.tx, err = unsignedTransaction(p.global); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	p.inputs, p.outputs = make([]section, len(p.tx.TxIn)), make([]section, len(p.tx.TxOut))
+	return p, nil
+}
+
+func (p *packet) readVersion0(c *cursor) (err error) {
+	if p.tx, err = unsignedTransaction(p.global); err != nil {
+		return err
+	}
+	if err := p.readSections(c, uint64(len(p.tx.TxIn)), uint64(len(p.tx.TxOut))); err != nil {
+		return err
+	}
+	return p.excludeVersion2()
+}
+
+// readSections reads everything after the global section.
+func (p *packet) readSections(c *cursor, inputs, outputs uint64) (err error) {
+	switch {
+	case inputs == 0 || inputs > MaxInputs:
+		return invalid("unsigned transaction", "it must have 1 to %d inputs, not %d", MaxInputs, inputs)
+	case outputs == 0 || outputs > MaxOutputs:
+		return invalid("unsigned transaction", "it must have 1 to %d outputs, not %d", MaxOutputs, outputs)
+	}
+	p.inputs, p.outputs = make([]section, inputs), make([]section, outputs)
 	for i := range p.inputs {
 		if p.inputs[i], err = readSection(c, fmt.Sprintf("input %d", i), inputKeys); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	for i := range p.outputs {
 		if p.outputs[i], err = readSection(c, fmt.Sprintf("output %d", i), outputKeys); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if !c.done() {
-		return nil, invalid("PSBT", "%d bytes follow the last output", len(c.rest))
+		return invalid("PSBT", "%d bytes follow the last output", len(c.rest))
 	}
-	return p, nil
+	return nil
 }
 
 func readSection(c *cursor, name string, known keySizes) (section, error) {
@@ -177,10 +219,6 @@ func unsignedTransaction(global section) (*wire.MsgTx, error) {
 		return nil, invalid(field, "it is missing or malformed")
 	case witness || slices.ContainsFunc(tx.TxIn, func(in *wire.TxIn) bool { return len(in.SignatureScript) > 0 }):
 		return nil, invalid(field, "it must have no input scripts and no witnesses")
-	case len(tx.TxIn) == 0 || len(tx.TxIn) > MaxInputs:
-		return nil, invalid(field, "it must have 1 to %d inputs, not %d", MaxInputs, len(tx.TxIn))
-	case len(tx.TxOut) == 0 || len(tx.TxOut) > MaxOutputs:
-		return nil, invalid(field, "it must have 1 to %d outputs, not %d", MaxOutputs, len(tx.TxOut))
 	}
 	return tx, nil
 }

@@ -38,8 +38,8 @@ func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
 // Signings returns what the token must sign, one for each input.
 func (s *Spend) Signings() []hsm.ChildInput { return slices.Clone(s.signings) }
 
-// Signed takes the signatures of Signings. It returns the binary PSBT with them added and nothing else changed, and the finished
-// transaction.
+// Signed takes the signatures of Signings. It returns the binary PSBT in its own version with them added, and the finished transaction.
+// Nothing else in the PSBT changes, except that it is marked as not modifiable.
 func (s *Spend) Signed(signatures [][]byte) (psbt, transaction []byte, err error) {
 	if len(signatures) != len(s.Inputs) {
 		return nil, nil, fmt.Errorf("there are %d signatures for %d inputs", len(signatures), len(s.Inputs))
@@ -56,7 +56,7 @@ func (s *Spend) Signed(signatures [][]byte) (psbt, transaction []byte, err error
 	if err := tx.Serialize(&final); err != nil {
 		return nil, nil, err
 	}
-	return encodePSBT(slices.Concat([]section{s.packet.global}, inputs, s.packet.outputs)), final.Bytes(), nil
+	return encodePSBT(slices.Concat([]section{s.packet.signedGlobal()}, inputs, s.packet.outputs)), final.Bytes(), nil
 }
 
 // attach returns a signature as an entry of the PSBT, and as a witness.

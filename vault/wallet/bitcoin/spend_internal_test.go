@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/btcsuite/btcd/btcutil/bech32"
 	"github.com/btcsuite/btcd/txscript"
 	"github.com/btcsuite/btcd/wire"
 
@@ -221,7 +222,10 @@ func TestTheSignersChecks(t *testing.T) {
 		{ErrInvalid, "1 to 500 inputs", func(d *draft) { d.tx.TxIn = slices.Repeat(d.tx.TxIn, 251) }},
 		{ErrInvalid, "output 1: it is cut short", func(d *draft) { d.outputs = d.outputs[:1] }},
 		{ErrInvalid, "follow the last output", func(d *draft) { d.outputs = append(d.outputs, section{}) }},
-		{ErrInvalid, "only version 0", func(d *draft) { d.global = d.global.with(entry{[]byte{globalVersion}, []byte{2, 0, 0, 0}}) }},
+		{ErrInvalid, "only the versions 0 and 2", func(d *draft) { d.global.put(globalVersion, 1, 0, 0, 0) }},
+		{ErrInvalid, "the modifiable flags of version 2", func(d *draft) { d.global.put(globalModifiable) }},
+		{ErrInvalid, "input 1: it has the sequence number of version 2", func(d *draft) { d.set(1, inSequence, 0, 0, 0, 0) }},
+		{ErrInvalid, "output 0: it has the script of version 2", func(d *draft) { d.outputs[0].put(outScript, 1) }},
 		{ErrInvalid, "the limit is", func(d *draft) { d.set(0, 0xfc, make([]byte, MaxPSBT)...) }},
 		{chain.ErrRefused, "input 0: its sighash type is 0x02", func(d *draft) { d.set(0, inSighashType, 2, 0, 0, 0) }},
 		{chain.ErrRefused, "input 0: its sighash type is 0x81", func(d *draft) { d.set(0, inSighashType, 0x81, 0, 0, 0) }},
@@ -247,8 +251,36 @@ func TestAPSBTIsReadHoweverItWasSaved(t *testing.T) {
 			t.Errorf("%.20q: %v", file, err)
 		}
 	}
-	if _, err := h.Decode([]byte(hex.EncodeToString(serialised(d.tx)))); !errors.Is(err, ErrInvalid) {
-		t.Errorf("a raw transaction: %v", err)
+	for file, want := range map[string]string{
+		hex.EncodeToString(serialised(d.tx)): "a raw transaction", `"` + text + `"`: "in quotes", " '" + text + "'\n": "in quotes",
+		"{\n \"psbt\": \"" + text + `"}`: "it is JSON", text[:41]: "cut short", "": "not a PSBT",
+	} {
+		if _, err := h.Decode([]byte(file)); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.20q: got %v, want %q", file, err, want)
+		}
+	}
+}
+
+func TestEveryWitnessProgramOfBIP350HasOneAddress(t *testing.T) {
+	for version := range byte(18) {
+		for size := 1; size <= 41; size++ {
+			program := bytes.Repeat([]byte{version}, size)
+			data := append([]byte{version}, must(bech32.ConvertBits(program, 8, 5, true))...)
+			text, otherChecksum := must(bech32.EncodeM("bc", data)), must(bech32.Encode("bc", data))
+			script, valid := append([]byte{txscript.OP_1 - 1 + version, byte(size)}, program...), version <= 16 && size >= 2 && size <= 40
+			if version == 0 {
+				text, otherChecksum, script[0], valid = otherChecksum, text, txscript.OP_0, size == 20 || size == 32
+			}
+			want := map[bool]string{true: text}[valid]
+			if got, _ := ParseAddress(Mainnet, strings.ToUpper(text)); got != want || Mainnet.address(script) != want {
+				t.Errorf("%x: parsed as %q, and paid as %q; want %q", script, got, Mainnet.address(script), want)
+			}
+			for _, bad := range []string{otherChecksum, "B" + text[1:], must(bech32.EncodeM("tb", data))} {
+				if _, err := ParseAddress(Mainnet, bad); err == nil {
+					t.Errorf("%s is accepted", bad)
+				}
+			}
+		}
 	}
 }
 
@@ -282,6 +314,7 @@ func FuzzPSBT(f *testing.F) {
 		d := h.draft()
 		d.claim(0, 60_000)
 		f.Add(uint8(i), d.bytes())
+		f.Add(uint8(i), d.version2().encoded())
 		f.Add(uint8(i), serialised(d.previous))
 	}
 	f.Fuzz(func(t *testing.T, which uint8, raw []byte) {

@@ -35,15 +35,25 @@ func (c *cursor) number(size int) uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// count reads a compact size in its shortest form. It counts things that follow, each of which needs at least the given bytes, so a
-// count that cannot be true fails before anything is allocated.
-func (c *cursor) count(each int) int {
+// compact reads a compact size in its shortest form.
+func (c *cursor) compact() uint64 {
 	n, size := c.number(1), 1
 	if n >= 0xfd {
 		size += 2 << (n - 0xfd)
 		n = c.number(size - 1)
 	}
-	if size != wire.VarIntSerializeSize(n) || n > uint64(len(c.rest)/each) {
+	if size != wire.VarIntSerializeSize(n) {
+		c.fail()
+		return 0
+	}
+	return n
+}
+
+// count reads the number of things that follow, each of which needs at least the given bytes, so a count that cannot be true fails before
+// anything is allocated.
+func (c *cursor) count(each int) int {
+	n := c.compact()
+	if n > uint64(len(c.rest)/each) {
 		c.fail()
 		return 0
 	}

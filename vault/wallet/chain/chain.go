@@ -51,6 +51,13 @@ type SenderFinder interface {
 	Sender(Request) (string, error)
 }
 
+// ExtendedImporter is a Chain whose HD wallets can be imported from an extended private key.
+type ExtendedImporter interface {
+	// FromExtended is Keys.FromPhrase for such a key, in any form that Account.Recover writes. It refuses a key that is marked for other
+	// addresses than the plan's. The account's path is empty unless the caller has chosen one.
+	FromExtended(text []byte, p Plan, accountPath string) (pkcs8 []byte, extended string, err error)
+}
+
 // MethodParser is a Chain whose rules have calls.
 type MethodParser interface {
 	// ParseMethod returns a contract's method in the one spelling that Decode uses.
@@ -60,7 +67,7 @@ type MethodParser interface {
 // Options are what a caller chooses for a new wallet. A chain refuses a network or a script that it does not have.
 type Options struct {
 	Network, Script string // as in fsm.Account; empty: the chain's default
-	HD              bool   // the key comes from a phrase, or is to be extended
+	HD              bool   // the key comes from a phrase or an extended key, or is to be extended
 }
 
 // Plan is a new wallet before it has a key.

@@ -14,8 +14,9 @@ import (
 type Chain struct{ hd.BIP32 }
 
 var (
-	_ chain.SenderFinder = Chain{}
-	_ chain.MethodParser = Chain{}
+	_ chain.SenderFinder     = Chain{}
+	_ chain.MethodParser     = Chain{}
+	_ chain.ExtendedImporter = Chain{}
 )
 
 // Family implements chain.Chain.
@@ -27,6 +28,11 @@ func (Chain) Plan(o chain.Options) (chain.Plan, error) {
 		return chain.Plan{}, errors.New("network and script are for Bitcoin; the rules of an Ethereum wallet name its chains by chain_id")
 	}
 	return chain.Plan{Algorithm: hd.Algorithm(o.HD), AccountPath: AccountPath}, nil
+}
+
+// FromExtended implements chain.ExtendedImporter.
+func (Chain) FromExtended(text []byte, p chain.Plan, accountPath string) (pkcs8 []byte, extended string, err error) {
+	return hd.Import{Versions: []hd.Version{hd.XPrv}, Usual: p.AccountPath, Chosen: accountPath}.FromExtended(text)
 }
 
 // Open implements chain.Chain.

@@ -132,7 +132,7 @@ func (a *Account) HD() bool { return a.addresses != 0 }
 // PublicKey returns the account's own key.
 func (a *Account) PublicKey() *secp256k1.PublicKey { return a.key }
 
-// Origin returns "[fingerprint/path]" for an account that was imported from a phrase, and otherwise the empty string.
+// Origin returns "[fingerprint/path]" for an imported account whose master key is known, and otherwise the empty string.
 func (a *Account) Origin() string {
 	if a.origin.master == [4]byte{} {
 		return ""

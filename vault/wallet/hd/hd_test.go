@@ -62,14 +62,66 @@ func TestAPhraseGivesTheAccountThatOtherLibrariesDerive(t *testing.T) {
 
 func TestABadPhraseIsExplainedWithoutItsWords(t *testing.T) {
 	for text, want := range map[string]string{
-		"abandon about":                           "has 2",
-		strings.Repeat("abandon ", 12):            "checksum",
-		strings.Repeat("abandon ", 11) + "abandn": "word 12",
-		strings.Repeat("abandon ", 200):           "at most 1024 bytes",
+		"1. " + strings.ReplaceAll(phrase, " ", "\n2. "): "numbered",
+		strings.ReplaceAll(phrase, " ", " 7)"):           "numbered",
+		strings.ReplaceAll(phrase, " ", ", "):            "commas",
+		"xprv9s21":                                       "import it as a key",
+		"abandon about":                                  "has 2",
+		strings.Repeat("abandon ", 12):                   "checksum",
+		strings.Repeat("abandon ", 11) + "abandn":        "word 12",
+		strings.Repeat("abandon ", 200):                  "at most 1024 bytes",
 	} {
 		_, _, err := hd.FromPhrase([]byte(text), nil, accountPath)
 		if !errors.Is(err, hd.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "aband") {
 			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+func TestAnExtendedKeyGivesTheAccountOfItsPhrase(t *testing.T) {
+	at := func(path string) *hdkeychain.ExtendedKey {
+		key := must(hdkeychain.NewMaster(bip39.NewSeed(phrase, ""), &chaincfg.MainNetParams))
+		for _, index := range must(hd.ParsePath(path)) {
+			key = must(key.Derive(index))
+		}
+		return key
+	}
+	read := func(text, chosen string) ([]byte, string, error) {
+		return hd.Import{Versions: []hd.Version{hd.XPrv}, Usual: accountPath, Chosen: chosen}.FromExtended([]byte(text))
+	}
+	master, account := at("m").String(), at("84h/0h/0h").String()
+	for i, c := range []struct{ text, chosen, fingerprint, path string }{
+		{master + "\n", "", "73c5da0a", "84h/0h/0h"},
+		{master, "m/44h/0h/7h", "73c5da0a", "44h/0h/7h"},
+		{master + "/1h/2", "", "73c5da0a", "1h/2"},
+		{account, "", "00000000", "84h/0h/0h"},
+		{at("84h/0h/5h").String(), "", "00000000", "84h/0h/5h"},
+		{at("0h").String(), "", "00000000", "0h"},
+		{at("1/2").String(), "1/2", "00000000", "1/2"},
+		{"[73c5da0a/44'/1'/0']" + at("44h/1h/0h").String(), "", "73c5da0a", "44h/1h/0h"},
+	} {
+		key, extended, err := read(c.text, c.chosen)
+		want := "[" + c.fingerprint + "/" + c.path + "]" + must(at(c.path).Neuter()).String()
+		if err != nil || extended != want || !bytes.HasSuffix(key, must(at(c.path).ECPrivKey()).Serialize()) {
+			t.Errorf("key %d: %s, %v; want %s", i, extended, err, want)
+		}
+	}
+	for _, c := range []struct{ text, chosen, want string }{
+		{account[:100], "", "cut short"},
+		{`"` + account + `"`, "", "quotes"},
+		{must(at("m").Neuter()).String(), "", "public key"},
+		{must(at("m").CloneWithVersion(chaincfg.TestNet3Params.HDPrivateKeyID[:])).String(), "", "another network"},
+		{at("84h/0h/0h/0/0").String(), "", "depth 5"},
+		{account, "84h/0h/1h", "does not fit"},
+		{account, "84h", "does not fit"},
+		{account + "/" + account, "", "malformed"},
+		{account + strings.Repeat("/0", 8), "", "more than 10 steps"},
+		{hdkeychain.NewExtendedKey(at("m").Version(), bytes.Repeat([]byte{1}, 32), make([]byte, 32), make([]byte, 4), 0, 0, true).String(),
+			"", "no chain code"},
+	} {
+		_, _, err := read(c.text, c.chosen)
+		if !errors.Is(err, hd.ErrInvalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), c.text[20:30]) {
+			t.Errorf("got %v, want an error with %q", err, c.want)
 		}
 	}
 }

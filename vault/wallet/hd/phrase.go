@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/sha512"
 	"fmt"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/btcsuite/btcd/btcutil"
@@ -37,8 +38,13 @@ func FromPhrase(phrase, passphrase []byte, account Path) (pkcs8 []byte, extended
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	a := Account{origin: origin{master: fingerprint(key), path: account}}
-	for _, index := range account {
+	return deriveAccount(key, chainCode, origin{master: fingerprint(key), path: account}, account)
+}
+
+// deriveAccount takes the last steps from a key to the account at an origin. It wipes the key.
+func deriveAccount(key *k256.PrivateKey, chainCode [32]byte, at origin, steps Path) (pkcs8 []byte, extended string, err error) {
+	a := Account{origin: at}
+	for _, index := range steps {
 		parent := key
 		a.origin.parent = fingerprint(parent)
 		key, chainCode, err = parent.Derive(chainCode, []uint32{index})
@@ -74,6 +80,9 @@ func Seed(phrase, passphrase []byte) ([]byte, error) {
 	defer clear(text)
 	lower := bytes.ToLower(text)
 	defer clear(lower)
+	if err := checkLayout(lower); err != nil {
+		return nil, err
+	}
 	words := bytes.Fields(lower)
 	if err := checkWords(words); err != nil {
 		return nil, err
@@ -82,6 +91,19 @@ func Seed(phrase, passphrase []byte) ([]byte, error) {
 	defer clear(sentence)
 	defer clear(salt)
 	return pbkdf2.Key(sentence, salt, seedRounds, sha512.Size, sha512.New), nil
+}
+
+// checkLayout names what was copied together with the words. Counting it as words would blame their number or their spelling.
+func checkLayout(phrase []byte) error {
+	switch {
+	case bytes.ContainsAny(phrase, "0123456789") && len(bytes.Fields(phrase)) == 1:
+		return fmt.Errorf("%w: the phrase has digits and no blanks: if it is a private key or an xprv, import it as a key", ErrInvalid)
+	case bytes.ContainsAny(phrase, "0123456789"):
+		return fmt.Errorf("%w: the phrase has digits: if its words are numbered, remove the numbers and keep their order", ErrInvalid)
+	case bytes.ContainsFunc(phrase, unicode.IsPunct):
+		return fmt.Errorf("%w: the phrase has punctuation, such as commas or quotes: give only the words, with blanks between them", ErrInvalid)
+	}
+	return nil
 }
 
 // checkWords verifies the checksum: every three words hold 32 bits of entropy and one bit of its SHA-256.

@@ -119,7 +119,15 @@ func requestList(e *cli.Env) *cobra.Command {
 	brief := []cli.Column{cli.At("id"), cli.At("state"), {Title: "BY", Value: cli.Who("requester")}, cli.As("expires", "expires_at"), {Title: "COMMAND", Value: func(o cli.Object) any {
 		words, _ := o.Get("words").([]any)
 		named := slices.IndexFunc(words, func(word any) bool { return strings.Contains(cli.TextOf(word), "name: ") })
-		return cli.Phrase(append([]any{o.Get("action")}, words[max(named, 0):min(max(named, 0)+1, len(words))]...))
+		phrase := append([]any{o.Get("action")}, words[max(named, 0):min(max(named, 0)+1, len(words))]...)
+		var texts []string
+		for _, word := range words {
+			texts = append(texts, cli.TextOf(word))
+		}
+		if effect := fsm.Effect(texts); effect != "" {
+			phrase = append(phrase, effect)
+		}
+		return cli.Phrase(phrase)
 	}}}
 	c := AsApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -153,7 +161,9 @@ func inWords(r *vaultpb.ChangeRequest) (string, error) {
 	for _, word := range fsm.Words(command) {
 		line("", word)
 	}
-	line("note", r.GetWhy())
+	for note := range strings.SplitSeq(r.GetWhy(), "\n") {
+		line("note", note)
+	}
 	for _, q := range r.GetQuorums() {
 		line("needs", q.GetNeeds())
 		line("approved", strings.Join(q.GetHave(), ", "))

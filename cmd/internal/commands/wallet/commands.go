@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -28,6 +29,13 @@ and grant the action sign to let someone use it. See conclave help hot-wallet.`,
 // ofWallet is a command whose argument is a wallet.
 func ofWallet(e *cli.Env, use, short string, run func(cmd *cobra.Command, c *client.Client, name string) error) *cobra.Command {
 	return cli.NameArg(e, walletNames, use, short, run)
+}
+
+// forApprovers is ofWallet for a command that only reads. Custodians can be a wallet's approvers, so it also takes their identity.
+func forApprovers(e *cli.Env, use, short string, run func(cmd *cobra.Command, c *client.Client, name string) error) *cobra.Command {
+	return access.AsApprover(e, ofWallet(e, use, short, run), func(cmd *cobra.Command, c *client.Client, args []string) error {
+		return run(cmd, c, args[0])
+	})
 }
 
 func walletNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (names []string, err error) {

@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/spf13/cobra"
 
@@ -79,51 +80,62 @@ type secretFiles struct {
 
 func importCommand(e *cli.Env) *cobra.Command {
 	var from secretFiles
-	c, _ := newWallet(e, "import", "Import a wallet from a BIP-39 phrase or a private key",
+	c, _ := newWallet(e, "import", "Import a wallet from a BIP-39 phrase, an xprv or a private key",
 		func(ctx context.Context, c *client.Client, req *vaultpb.CreateWalletRequest) error {
-			spec := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript(), HD: from.phrase != ""}
-			keys, plan, err := spec.Plan()
-			if err != nil {
+			key, plan, err := from.read(e, req)
+			if errors.Is(err, hd.ErrInvalid) {
 				return cli.BadArgument(err.Error(), "")
-			}
-			var key []byte
-			if key, req.Xpub, err = from.read(e, keys, plan.AccountPath); err != nil {
+			} else if err != nil {
 				return err
 			}
 			defer clear(key)
 			return wrap(ctx, c, req, string(plan.Algorithm), key)
 		})
-	c.Long = `Import a wallet. A phrase gives an HD wallet, and a private key a wallet with one address. The command wraps the key to a
-one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind anyone who still has the
-phrase or the key.`
+	c.Long = `Import a wallet. A phrase or an extended private key (xprv) gives an HD wallet, and a private key a wallet with one address.
+The xprv is a master key, or an account's key such as conclave wallet recover writes. For Bitcoin, it can be in an output descriptor.
+
+The command wraps the key to a one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind
+anyone who still has the phrase or the key.`
 	f := c.Flags()
 	f.StringVar(&from.phrase, "phrase-file", "", "`file` with the words of an English BIP-39 phrase; - is stdin")
 	f.StringVar(&from.passphrase, "passphrase-file", "", "`file` with the phrase's passphrase, if it has one")
-	f.StringVar(&from.path, "account-path", "", "`path` of the phrase's account (default: the first account of BIP-44, BIP-84 or BIP-86)")
-	f.StringVar(&from.key, "key-file", "", "`file` with a private key as 64 hexadecimal digits; - is stdin")
+	f.StringVar(&from.path, "account-path", "",
+		"`path` of the account below the master key (default: the first account of BIP-44, BIP-84 or BIP-86)")
+	f.StringVar(&from.key, "key-file", "", "`file` with an xprv, or a private key as 64 hexadecimal digits; - is stdin")
 	c.MarkFlagsOneRequired("phrase-file", "key-file")
-	for _, ofPhrase := range []string{"phrase-file", "passphrase-file", "account-path"} {
+	for _, ofPhrase := range []string{"phrase-file", "passphrase-file"} {
 		c.MarkFlagsMutuallyExclusive("key-file", ofPhrase)
 	}
 	return c
 }
 
-// read returns the private key in PKCS #8, and the xpub of an HD wallet.
-func (f secretFiles) read(e *cli.Env, keys chain.Keys, account hd.Path) (key []byte, xpub string, err error) {
+// extendedKey finds an xprv, or an xpub that was given by mistake, in any of their versions and inside other text.
+var extendedKey = regexp.MustCompile(`(prv|pub)[0-9A-Za-z]{20}`)
+
+// read returns the private key in PKCS #8, and puts the xpub of an HD wallet into the request.
+func (f secretFiles) read(e *cli.Env, req *vaultpb.CreateWalletRequest) (key []byte, plan chain.Plan, err error) {
 	secret, err := readSecret(e, cmp.Or(f.phrase, f.key))
 	if err != nil {
-		return nil, "", err
+		return nil, plan, err
 	}
 	defer clear(secret)
-	if f.key != "" {
+	spec := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript()}
+	spec.HD = f.phrase != "" || extendedKey.Match(secret)
+	keys, plan, err := spec.Plan()
+	if err != nil {
+		return nil, plan, cli.BadArgument(err.Error(), "")
+	}
+	switch importer, imports := keys.(chain.ExtendedImporter); {
+	case f.phrase != "":
+		key, req.Xpub, err = f.fromPhrase(e, keys, secret, plan.AccountPath)
+	case spec.HD && imports:
+		key, req.Xpub, err = importer.FromExtended(secret, plan, f.path)
+	case f.path != "":
+		err = cli.BadArgument("--account-path is for a phrase or an xprv, and the file has neither", "")
+	default:
 		key, err = keyFromHex(keys, secret)
-	} else {
-		key, xpub, err = f.fromPhrase(e, keys, secret, account)
 	}
-	if errors.Is(err, hd.ErrInvalid) {
-		err = cli.BadArgument(err.Error(), "")
-	}
-	return key, xpub, err
+	return key, plan, err
 }
 
 func (f secretFiles) fromPhrase(e *cli.Env, keys chain.Keys, phrase []byte, path hd.Path) (key []byte, xpub string, err error) {
@@ -162,7 +174,8 @@ func keyFromHex(keys chain.Keys, text []byte) ([]byte, error) {
 			return keys.PKCS8(scalar)
 		}
 	}
-	return nil, cli.BadArgument("the file does not hold a private key as 64 hexadecimal digits", "--phrase-file, for a BIP-39 phrase")
+	return nil, cli.BadArgument("the file does not hold a private key as 64 hexadecimal digits, or an xprv",
+		"--phrase-file, for a BIP-39 phrase")
 }
 
 // wrap puts a private key into the request, wrapped to a new import key.

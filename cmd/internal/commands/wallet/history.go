@@ -40,7 +40,7 @@ func effect(o cli.Object) any {
 
 func historyCommand(e *cli.Env) *cobra.Command {
 	pages := cli.Paging{None: "the wallet has signed nothing"}
-	c := ofWallet(e, "history", "List everything that a wallet has signed, and its open allowances",
+	c := forApprovers(e, "history", "List everything that a wallet has signed, and its open allowances",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			// Only the first page has the allowances and says what is archived, and the list ends with the members of the last one.
 			var first *vaultpb.WalletHistoryReply

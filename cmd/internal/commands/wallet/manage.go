@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -25,18 +26,16 @@ func listCommand(e *cli.Env) *cobra.Command {
 		Brief: []cli.Column{cli.At("name"), cli.At("chain"), state, cli.At("address")},
 		Wide:  cli.ColumnsOf("name", "chain", "network", "script", "hd", "state", "held", "locked_down", "backed_up", "address"),
 	}
-	c := &cobra.Command{
-		Use: "list", Short: "List the wallets that you may see", Args: cobra.NoArgs,
-		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+	c := access.AsApprover(e, &cobra.Command{Use: "list", Short: "List the wallets that you may see", Args: cobra.NoArgs},
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			return cli.PrintList(cmd, e, &pages, c.ListWallets, &vaultpb.ListWalletsRequest{}, layout)
-		}),
-	}
+		})
 	pages.Flags(c)
 	return c
 }
 
 func showCommand(e *cli.Env) *cobra.Command {
-	return ofWallet(e, "show", "Show a wallet, what is left of its limits, and its pending transfers",
+	return forApprovers(e, "show", "Show a wallet, what is left of its limits, and its pending transfers",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			reply, err := c.GetWallet(cmd.Context(), &vaultpb.GetWalletRequest{Name: name})
 			return showWallet(e, reply, err)
@@ -143,7 +142,7 @@ func addressCommand(e *cli.Env) *cobra.Command {
 }
 
 func rulesCommand(e *cli.Env) *cobra.Command {
-	return ofWallet(e, "rules", "Print a wallet's rules as a YAML file", func(cmd *cobra.Command, c *client.Client, name string) error {
+	return forApprovers(e, "rules", "Print a wallet's rules as a YAML file", func(cmd *cobra.Command, c *client.Client, name string) error {
 		reply, err := c.GetWallet(cmd.Context(), &vaultpb.GetWalletRequest{Name: name})
 		if err != nil {
 			return err

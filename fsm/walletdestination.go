@@ -1,0 +1,48 @@
+package fsm
+
+import "slices"
+
+const (
+	// minDestination is the length of the shortest address of BIP-350, which has a witness program of two bytes.
+	minDestination = 14
+	// shortDestinationLevel is the feature level from which a destination can be as short as a symbol.
+	shortDestinationLevel = 3
+)
+
+// isDestination accepts what could be an address that is paid, and cannot be taken for a group.
+func isDestination(s string) bool { return len(s) >= minDestination && isWord(s, maxDestination) }
+
+func isShortDestination(s string) bool { return !isAddress(s) && isDestination(s) }
+
+// needOfDestinations keeps short destinations out of the log while replicas of level 2, which refuse them, may apply it. No release
+// of that level proposes one.
+func needOfDestinations(c Command) need {
+	var short bool
+	switch c := c.(type) {
+	case SignTransfer:
+		short = c.Transfer.paysShortDestination()
+	case SignRescue:
+		short = c.Transfer.paysShortDestination()
+	case SetWalletRules:
+		short = c.Rules.nameShortDestination()
+	case CreateKey:
+		short = c.Wallet != nil && c.Wallet.Rules.nameShortDestination()
+	case ImportKey:
+		return needOfDestinations(c.Key)
+	}
+	if !short {
+		return need{}
+	}
+	return need{shortDestinationLevel, "an address of 16 characters or fewer"}
+}
+
+func (t *Transfer) paysShortDestination() bool {
+	short := func(p Payment) bool { return isShortDestination(p.To) }
+	return slices.ContainsFunc(t.Payments, short) || slices.ContainsFunc(t.Inner, short)
+}
+
+func (r *WalletRules) nameShortDestination() bool {
+	return isShortDestination(r.Rescue) || slices.ContainsFunc(r.Chains, func(c ChainRules) bool {
+		return slices.ContainsFunc(c.Limits, func(l Limit) bool { return slices.ContainsFunc(l.To, isShortDestination) })
+	})
+}
