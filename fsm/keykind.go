@@ -179,7 +179,8 @@ var keyKinds = [...]KeyKind{
 	// No period of a class ends a wallet, because funds can arrive at any time.
 	{
 		Name: "wallet", Noun: "a wallet", Marks: Marks{Wallet: true},
-		Uses: []Action{OpSignTransfer, OpSignRescue, OpVerify}, Commands: []Action{"key.set-rules", "key.release-wallet"},
+		Uses:       []Action{OpSignTransfer, OpSignRescue, OpVerify},
+		Commands:   []Action{"key.set-rules", "key.release-wallet", "key.set-rescue"},
 		Protocols:  ProtocolVault | ProtocolAWS,
 		NotRotated: "it is a wallet, and never rotates",
 		Described:  true, CreatedBy: "it is a wallet, and needs rules: run conclave wallet create first",

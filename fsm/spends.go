@@ -37,6 +37,7 @@ type signing struct {
 	Rules    uint64    `cbor:"6,keyasint,omitempty"` // the wallet's Revision
 	// Approval is what its approvers have signed; nil if it needed none.
 	Approval *approvedTerms `cbor:"7,keyasint,omitempty"`
+	Rescue   *rescueCharge  `cbor:"8,keyasint,omitempty" level:"3"`
 }
 
 type approvedTerms struct {

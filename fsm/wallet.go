@@ -47,6 +47,9 @@ type Wallet struct {
 	// Epoch is the one in which it was created or released. In a later one, the record of what it has spent may be incomplete.
 	Epoch      uint32 `cbor:"7,keyasint,omitempty" level:"2"`
 	ReleasedAt Time   `cbor:"8,keyasint,omitempty" level:"2"`
+
+	Rescue *OpenRescue `cbor:"20,keyasint,omitempty" level:"3"` // it stays when its time is over: see RescueAt
+	Widest uint32      `cbor:"21,keyasint,omitempty" level:"3"` // the widest range of addresses that its rules have lowered
 }
 
 func (w *Wallet) id() KeyName { return w.Key }
@@ -279,6 +282,9 @@ func ofWallet[V any](table sorted[string, V], name KeyName) (all []V) {
 func (s *restoration) restoreWallet(w *Wallet) error {
 	if k := s.state.KeyRecord(w.Key); k == nil || k.Wallet != w.Account.Chain {
 		return invalid("wallet %s has no key", clip(string(w.Key)))
+	}
+	if r := w.Rescue; r != nil && len(r.Spent) != len(r.Plan.Budgets) {
+		return invalid("the rescue of wallet %s lacks what it has spent", w.Key)
 	}
 	return w.Rules.Check(w.Account)
 }

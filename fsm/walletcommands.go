@@ -43,6 +43,12 @@ func (c SetWalletRules) apply(x *execution) error {
 	x.state.setKey(k)
 	next := *was
 	next.Rules, next.Revision = c.Rules, x.index
+	if c.Rules.Rescue != was.Rules.Rescue || c.Rules.Approvers != was.Rules.Approvers {
+		next.Rescue = nil
+	}
+	if x.state.FeatureLevel() >= WayOutLevel && c.Rules.Addresses < was.Rules.Addresses {
+		next.Widest = max(was.Widest, was.Rules.Addresses)
+	}
 	x.state.recount(was, &next)
 	x.result.KeyID = k.ID
 	x.emit(Event{
@@ -94,6 +100,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	x.state.setKey(k)
 	next := *was
 	next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
+	next.Rescue = nil // what it has spent of its budgets may be lost
 	x.state.wallets.Set(c.Name, &next)
 	x.result.KeyID = k.ID
 	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "held", To: "released", Reason: c.Reason})

@@ -16,6 +16,7 @@ type decision struct {
 	state  *State
 	level  uint32 // the feature level whose rules apply
 	op     Action
+	by     Actor // empty: anybody
 	key    *Key
 	wallet *Wallet
 	chain  chainView // empty if the rules have none for the transfer's
@@ -26,8 +27,9 @@ type decision struct {
 	before   *spend    // that it joins
 	known    *signing  // of the same transfer in that spend; nil if it is not a fee bump or a repeat
 	signing  signing
-	waived   bool // below WayOutLevel: its payments are taken for a cancellation, and do not count
-	crowded  bool // its spend has no room for another transfer
+	rescue   *OpenRescue // as it is afterwards, if it allows the transaction
+	waived   bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
+	crowded  bool        // its spend has no room for another transfer
 
 	approval string // why the wallet's approvers must agree; empty: they need not
 	limits   []LimitUse
@@ -39,12 +41,12 @@ func (w *Wallet) chain(id uint64) chainView {
 }
 
 // decide applies a wallet's rules. Op is OpSignTransfer or OpSignRescue.
-func (ws Wallets) decide(c *SignTransfer, op Action) (decision, error) {
-	return ws.decideAt(ws.state.FeatureLevel(), c, op)
+func (ws Wallets) decide(c *SignTransfer, op Action, by Actor) (decision, error) {
+	return ws.decideAt(ws.state.FeatureLevel(), c, op, by)
 }
 
-func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action) (d decision, err error) {
-	d = decision{SignTransfer: c, state: ws.state, level: level, op: op}
+func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (d decision, err error) {
+	d = decision{SignTransfer: c, state: ws.state, level: level, op: op, by: by}
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
@@ -66,8 +68,12 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action) (d decision
 		return d, refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent last is not known: "+
 			"compare its history with the chain, and have its approvers release it (conclave wallet release %[1]s)", c.Name)
 	}
-	if d.wallet.Account.HD() && c.Address >= d.wallet.Rules.Addresses {
-		return d, d.forbid("address %d is outside its range of %d addresses", c.Address, d.wallet.Rules.Addresses)
+	addresses := d.wallet.Rules.Addresses
+	if d.wallet.RescueAt(ws.state.now) != nil {
+		addresses = d.wallet.Range()
+	}
+	if d.wallet.Account.HD() && c.Address >= addresses {
+		return d, d.forbid("address %d is outside its range of %d addresses", c.Address, addresses)
 	}
 	if op == OpSignRescue {
 		return d, cmp.Or(d.byRescue(), d.byWithdrawal())
@@ -145,11 +151,15 @@ func (d *decision) byRescue() error {
 			"add one with its approvers (conclave wallet set-rules)", d.Name, state)
 	}
 	elsewhere := func(p Payment) bool { return !p.revokes() && (p.Allowance != NoAllowance || p.To != to && !p.Own) }
-	if kind := d.Transfer.Kind; kind != KindTransfer && kind != KindCancellation || slices.ContainsFunc(d.Transfer.Payments, elsewhere) {
+	t, open := &d.Transfer, d.wallet.RescueAt(d.state.now)
+	if t.Kind != KindTransfer && t.Kind != KindCancellation && !open.names(t) || slices.ContainsFunc(t.Payments, elsewhere) {
 		return refuse(CodeState, "wallet %s is %s, and signs only transfers to its rescue address %s", d.Name, state, to)
 	}
 	d.needsApprovers(fmt.Sprintf("the wallet is %s, and this rescues its funds", state))
-	if d.level >= WayOutLevel { // each new signing has an approval, and that bounds them
+	if d.approval != "" && open != nil && d.by == open.Plan.By.Actor(d.state.cluster.ID) {
+		d.approval = d.byOpenRescue()
+	}
+	if d.level >= WayOutLevel { // an approval or the open rescue bounds its signings
 		return nil
 	}
 	return d.bySignings()
@@ -357,7 +367,7 @@ func (d *decision) bySignings() error {
 
 // classRules are the approvals that the key's class demands for each use, unless this transfer has had them.
 func (d *decision) classRules() []Approval {
-	if d.signing.Approval != nil {
+	if d.signing.Approval != nil || d.rescue != nil {
 		return nil
 	}
 	return d.state.Approvals().For(d.op.Deed(), d.state.Classes().Record(d.key.Class))
@@ -373,9 +383,12 @@ type Assessment struct {
 	decision   decision
 }
 
-// Assess decides about a transaction as SignTransfer or SignRescue would at the state's time, and changes nothing.
-func (ws Wallets) Assess(c *SignTransfer, op Action) Assessment {
-	d, err := ws.decide(c, op)
+// Assess decides about a transaction as SignTransfer or SignRescue would at the state's time, and changes nothing. It does so for an
+// identity that no open rescue names: see Vet.
+func (ws Wallets) Assess(c *SignTransfer, op Action) Assessment { return ws.assess(c, op, "") }
+
+func (ws Wallets) assess(c *SignTransfer, op Action, by Actor) Assessment {
+	d, err := ws.decide(c, op, by)
 	a := Assessment{Limits: d.limits, decision: d}
 	if err != nil {
 		a.Result = refused(err, 0)

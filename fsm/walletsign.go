@@ -76,7 +76,7 @@ func (x *execution) withTerms() Command {
 	default:
 		return signed
 	}
-	d, _ := x.state.Wallets().decide(&c, x.deed.Action) // it has passed on a copy of the state
+	d, _ := x.state.Wallets().decide(&c, x.deed.Action, x.entry.Actor) // it has passed on a copy of the state
 	c.Terms = d.terms
 	return c.Command(x.deed.Action)
 }
@@ -95,7 +95,7 @@ func (c *SignTransfer) check() error {
 
 func (c SignTransfer) sign(x *execution) error {
 	s := x.state
-	d, err := s.Wallets().decide(&c, x.deed.Action)
+	d, err := s.Wallets().decide(&c, x.deed.Action, x.entry.Actor)
 	if err != nil {
 		return err
 	}
@@ -110,6 +110,11 @@ func (c SignTransfer) sign(x *execution) error {
 		d.signing.Approval = &approvedTerms{FeeCeiling: d.terms.FeeCeiling, Wallet: d.approval != ""}
 	}
 
+	if d.rescue != nil {
+		w := *d.wallet
+		w.Rescue = d.rescue
+		s.wallets.Set(w.Key, &w)
+	}
 	d.noteLimits(x)
 	next := d.after()
 	if len(d.before.Signings) == 0 {
@@ -172,7 +177,7 @@ func (d *decision) detail() string {
 	if n := len(d.before.Signings); n > 0 {
 		add("replaces", d.before.Signings[n-1].ID)
 	}
-	if d.signing.Approval != nil {
+	if d.signing.Approval != nil || d.rescue != nil {
 		add("approved", "true")
 	}
 	for _, p := range t.Payments {

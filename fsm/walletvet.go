@@ -9,13 +9,13 @@ import (
 // proposer can: it may change c.Consumes, and it names the requests that must be withdrawn first. It cannot see the entries that are
 // committed between this state and the command.
 func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
-	a := ws.Assess(c, op)
+	a := ws.assess(c, op, by)
 	if ws.state.FeatureLevel() >= WayOutLevel {
 		return a
 	}
 	if d := &a.decision; d.crowded && (op == OpSignRescue || c.Transfer.plainCancellation()) || d.uncounted() {
 		c.Consumes = apart(c)
-		a = ws.Assess(c, op)
+		a = ws.assess(c, op, by)
 	}
 	if a.Result.Code == CodeOK && a.Approval == "" {
 		for _, r := range a.decision.superseded(by) {
@@ -31,7 +31,7 @@ func (d *decision) uncounted() bool {
 	if !d.waived || d.op != OpSignTransfer {
 		return false
 	}
-	full, err := d.state.Wallets().decideAt(WayOutLevel, d.SignTransfer, d.op)
+	full, err := d.state.Wallets().decideAt(WayOutLevel, d.SignTransfer, d.op, d.by)
 	if err != nil || full.approval != "" {
 		return true
 	}

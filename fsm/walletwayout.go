@@ -47,10 +47,10 @@ func (x *execution) asksForWayOut() bool {
 		return false
 	}
 	switch c := x.entry.Command.(type) {
-	case SignRescue, SetWalletRules, ReleaseWallet:
+	case SignRescue, SetRescue, SetWalletRules, ReleaseWallet:
 		return true
 	case SignTransfer:
-		d, _ := x.state.Wallets().decide(&c, OpSignTransfer) // it has passed on a copy of the state
+		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor) // it has passed on a copy of the state
 		return d.wayOut()
 	}
 	return false
@@ -69,7 +69,7 @@ func (x *execution) approvesWayOut() bool {
 // superseded lists an identity's open requests for a transfer that is about to be signed without approvers. Each of them would pay
 // the transfer a second time. A fee bump of what was allowed before supersedes nothing: the request is then for another payment.
 func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
-	if d.op != OpSignTransfer || d.signing.Approval != nil || d.bumpsUnapproved() {
+	if d.signing.Approval != nil || d.bumpsUnapproved() {
 		return nil
 	}
 	var transfer []byte
@@ -84,6 +84,9 @@ func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
 			return true
 		}
 		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
+		if c, is := asked.(SignRescue); is {
+			asked = SignTransfer(c)
+		}
 		if c, is := asked.(SignTransfer); is && c.Name == d.Name && c.Transfer.hash() == d.signing.Transfer {
 			all = append(all, r)
 		}

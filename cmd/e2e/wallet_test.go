@@ -52,6 +52,8 @@ func TestHotWallet(t *testing.T) {
 
 	p.sees(b, "wallet sign", `this rescues its funds`)
 	p.sees(b, "wallet sign", `^0x02f8`)
+	p.sees(b, "wallet rescue", `opens every transfer`)
+	p.sees(b, "wallet rescue", `^rescue +open to rescuer until .*spent 0 of 0.5 on chain 1$`)
 	p.sees(b, "key destroy", `confirms that it is empty`)
 	p.hasNoEvent()
 }

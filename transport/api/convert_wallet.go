@@ -20,6 +20,7 @@ func walletReply(w wallet.Wallet, err error) (*vaultpb.WalletReply, error) {
 	}
 	shown := listedWalletToPB(w)
 	shown.Rules, shown.PendingRequests = rulesToPB(w.Rules), w.Pending()
+	shown.Rescue = rescueToPB(w)
 	shown.Limits = each(w.State.Wallets().Uses(w.Wallet), limitUseToPB)
 	return &vaultpb.WalletReply{Wallet: shown, Warnings: w.Warnings(), Index: w.State.Applied()}, nil
 }
@@ -30,6 +31,38 @@ func listedWalletToPB(w wallet.Wallet) *vaultpb.Wallet {
 		Name: string(w.Key.Name), Chain: string(a.Chain), State: w.Key.PrimaryVersion().State.String(), Address: a.Address, Hd: a.HD(),
 		Network: a.Network, Script: a.Script, Held: w.State.Wallets().Held(w.Wallet), BackedUp: w.BackedUp,
 		LockedDown: cluster.Lockdown(w.Key) != nil,
+	}
+}
+
+func rescueToPB(w wallet.Wallet) *vaultpb.WalletRescue {
+	r := w.RescueAt(w.State.Time())
+	if r == nil {
+		return nil
+	}
+	p := r.Plan
+	shown := &vaultpb.WalletRescue{By: string(p.By), Duration: period(p.For), Addresses: p.Addresses, To: p.To, Until: stamp(r.Until)}
+	for i, b := range p.Budgets {
+		budget := &vaultpb.RescueBudget{ChainId: b.ChainID, Amount: string(b.Amount), Spent: string(w.RescueSpent(i))}
+		shown.Budgets = append(shown.Budgets, budget)
+	}
+	shown.Calls = each(p.Calls, func(c fsm.RescueCall) *vaultpb.RescueCall {
+		return &vaultpb.RescueCall{ChainId: c.ChainID, Contract: c.Contract, Data: c.Data}
+	})
+	return shown
+}
+
+func rescueFromPB(r *vaultpb.WalletRescue) *fsm.RescuePlan {
+	if r == nil {
+		return nil
+	}
+	return &fsm.RescuePlan{
+		By: fsm.Who(r.GetBy()), To: r.GetTo(), For: duration(r.GetDuration()), Addresses: r.GetAddresses(),
+		Budgets: each(r.GetBudgets(), func(b *vaultpb.RescueBudget) fsm.RescueBudget {
+			return fsm.RescueBudget{ChainID: b.GetChainId(), Amount: fsm.Decimal(b.GetAmount())}
+		}),
+		Calls: each(r.GetCalls(), func(c *vaultpb.RescueCall) fsm.RescueCall {
+			return fsm.RescueCall{ChainID: c.GetChainId(), Contract: c.GetContract(), Data: c.GetData()}
+		}),
 	}
 }
 

@@ -143,6 +143,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Wallets_GetWalletAddress_FullMethodName: {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Wallets_SetWalletRules_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Wallets_ReleaseWallet_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Wallets_SetWalletRescue_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Wallets_SignTransaction_FullMethodName:  {Cost: pipeline.KeyUse, Action: fsm.OpSignTransfer, Relayed: true},
 	vaultpb.Wallets_CheckTransaction_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Wallets_WalletHistory_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},

@@ -95,6 +95,14 @@ func (s walletsServer) ReleaseWallet(ctx context.Context, r *vaultpb.ReleaseWall
 	})
 }
 
+// SetWalletRescue implements vaultpb.WalletsServer.
+func (s walletsServer) SetWalletRescue(ctx context.Context, r *vaultpb.SetWalletRescueRequest) (*vaultpb.WalletReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.WalletReply, error) {
+		set := fsm.SetRescue{Name: fsm.KeyName(r.GetName()), Plan: rescueFromPB(r.GetRescue()), Reason: r.GetReason()}
+		return walletReply(s.vault.Wallets.SetRescue(ctx, c, fsm.RequestID(r.GetRequestId()), set))
+	})
+}
+
 // SignTransaction implements vaultpb.WalletsServer.
 func (s walletsServer) SignTransaction(ctx context.Context, r *vaultpb.SignTransactionRequest) (*vaultpb.SignTransactionReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.SignTransactionReply, error) {

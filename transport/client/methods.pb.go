@@ -627,6 +627,12 @@ func (c *Client) ReleaseWallet(ctx context.Context, in *vaultpb.ReleaseWalletReq
 	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_ReleaseWallet_FullMethodName, in, opts)
 }
 
+// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
+// returns, no node signs under an earlier rescue. It needs feature level 3.
+func (c *Client) SetWalletRescue(ctx context.Context, in *vaultpb.SetWalletRescueRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
+	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_SetWalletRescue_FullMethodName, in, opts)
+}
+
 // ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
 // permission cluster.backup.
 func (c *Client) ConfirmWalletBackup(ctx context.Context, in *vaultpb.ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*vaultpb.ConfirmWalletBackupReply, error) {

@@ -5298,6 +5298,7 @@ const (
 	Wallets_GetWalletAddress_FullMethodName    = "/conclave.vault.v1.Wallets/GetWalletAddress"
 	Wallets_SetWalletRules_FullMethodName      = "/conclave.vault.v1.Wallets/SetWalletRules"
 	Wallets_ReleaseWallet_FullMethodName       = "/conclave.vault.v1.Wallets/ReleaseWallet"
+	Wallets_SetWalletRescue_FullMethodName     = "/conclave.vault.v1.Wallets/SetWalletRescue"
 	Wallets_ConfirmWalletBackup_FullMethodName = "/conclave.vault.v1.Wallets/ConfirmWalletBackup"
 	Wallets_SignTransaction_FullMethodName     = "/conclave.vault.v1.Wallets/SignTransaction"
 	Wallets_CheckTransaction_FullMethodName    = "/conclave.vault.v1.Wallets/CheckTransaction"
@@ -5323,6 +5324,9 @@ type WalletsClient interface {
 	SetWalletRules(ctx context.Context, in *SetWalletRulesRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
 	ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
+	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
+	// returns, no node signs under an earlier rescue. It needs feature level 3.
+	SetWalletRescue(ctx context.Context, in *SetWalletRescueRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
 	// permission cluster.backup.
 	ConfirmWalletBackup(ctx context.Context, in *ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*ConfirmWalletBackupReply, error)
@@ -5404,6 +5408,16 @@ func (c *walletsClient) ReleaseWallet(ctx context.Context, in *ReleaseWalletRequ
 	return out, nil
 }
 
+func (c *walletsClient) SetWalletRescue(ctx context.Context, in *SetWalletRescueRequest, opts ...grpc.CallOption) (*WalletReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WalletReply)
+	err := c.cc.Invoke(ctx, Wallets_SetWalletRescue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *walletsClient) ConfirmWalletBackup(ctx context.Context, in *ConfirmWalletBackupRequest, opts ...grpc.CallOption) (*ConfirmWalletBackupReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfirmWalletBackupReply)
@@ -5463,6 +5477,9 @@ type WalletsServer interface {
 	SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error)
 	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
 	ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error)
+	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
+	// returns, no node signs under an earlier rescue. It needs feature level 3.
+	SetWalletRescue(context.Context, *SetWalletRescueRequest) (*WalletReply, error)
 	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
 	// permission cluster.backup.
 	ConfirmWalletBackup(context.Context, *ConfirmWalletBackupRequest) (*ConfirmWalletBackupReply, error)
@@ -5501,6 +5518,9 @@ func (UnimplementedWalletsServer) SetWalletRules(context.Context, *SetWalletRule
 }
 func (UnimplementedWalletsServer) ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseWallet not implemented")
+}
+func (UnimplementedWalletsServer) SetWalletRescue(context.Context, *SetWalletRescueRequest) (*WalletReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetWalletRescue not implemented")
 }
 func (UnimplementedWalletsServer) ConfirmWalletBackup(context.Context, *ConfirmWalletBackupRequest) (*ConfirmWalletBackupReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfirmWalletBackup not implemented")
@@ -5643,6 +5663,24 @@ func _Wallets_ReleaseWallet_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Wallets_SetWalletRescue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetWalletRescueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).SetWalletRescue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_SetWalletRescue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).SetWalletRescue(ctx, req.(*SetWalletRescueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Wallets_ConfirmWalletBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ConfirmWalletBackupRequest)
 	if err := dec(in); err != nil {
@@ -5745,6 +5783,10 @@ var Wallets_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReleaseWallet",
 			Handler:    _Wallets_ReleaseWallet_Handler,
+		},
+		{
+			MethodName: "SetWalletRescue",
+			Handler:    _Wallets_SetWalletRescue_Handler,
 		},
 		{
 			MethodName: "ConfirmWalletBackup",

@@ -95,7 +95,7 @@ func (k *Keeper) account(w Wallet) (account, error) {
 	if len(public) == 0 {
 		return account{}, fmt.Errorf("%w: wallet %s is being destroyed", guard.ErrKeyState, w.Key.Name)
 	}
-	a, err := newAccount(w.Account, public, w.Rules.Addresses)
+	a, err := newAccount(w.Account, public, w.Range())
 	if err != nil {
 		return a, err
 	}

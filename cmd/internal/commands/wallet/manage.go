@@ -58,7 +58,8 @@ func showWallet(e *cli.Env, reply *vaultpb.WalletReply, err error) error {
 		state += ", held until its approvers release it"
 	}
 	text := fields("name", w.GetName(), "chain", chain, "state", state, "address", w.GetAddress(),
-		"period", cli.Span(w.GetRules().GetPeriod().AsDuration()).Short(), "pending", strings.Join(w.GetPendingRequests(), ", "))
+		"period", cli.Span(w.GetRules().GetPeriod().AsDuration()).Short(), "pending", strings.Join(w.GetPendingRequests(), ", "),
+		"rescue", rescueLine(w.GetRescue()))
 	defer warn(e, reply.GetWarnings())
 	return e.PrintText(cli.Message(w.ProtoReflect()).With("index", reply.GetIndex()), text+limitsTable(w.GetLimits()))
 }

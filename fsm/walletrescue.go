@@ -1,0 +1,254 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/big"
+	"slices"
+	"time"
+)
+
+// MaxRescue bounds how long one approval opens a rescue.
+const MaxRescue = 7 * day
+
+// RescuePlan is what approvers allow when they open a rescue: one identity signs transfers to the rescue address without asking again.
+type RescuePlan struct {
+	By        Who            `cbor:"1,keyasint,omitempty"`
+	To        string         `cbor:"2,keyasint,omitempty"` // the rules' rescue address, so that approvers see it
+	For       time.Duration  `cbor:"3,keyasint,omitempty"`
+	Addresses uint32         `cbor:"4,keyasint,omitempty"` // as in WalletRules, whose range it extends
+	Budgets   []RescueBudget `cbor:"5,keyasint,omitempty"`
+	Calls     []RescueCall   `cbor:"6,keyasint,omitempty"`
+}
+
+// RescueBudget is the total of fees and of top-ups of the wallet's own addresses on one chain, in its own coin.
+type RescueBudget struct {
+	ChainID uint64  `cbor:"1,keyasint,omitempty"`
+	Amount  Decimal `cbor:"2,keyasint,omitempty"`
+}
+
+// RescueCall withdraws from a contract. Any of the wallet's addresses can make it, with exactly this data and without a payment.
+type RescueCall struct {
+	ChainID  uint64 `cbor:"1,keyasint,omitempty"`
+	Contract string `cbor:"2,keyasint,omitempty"`
+	Data     []byte `cbor:"3,keyasint,omitempty"`
+}
+
+// OpenRescue is an approved plan, and what it has spent.
+type OpenRescue struct {
+	Plan   RescuePlan `cbor:"1,keyasint,omitzero"`
+	Opened uint64     `cbor:"2,keyasint,omitempty"` // index
+	Until  Time       `cbor:"3,keyasint,omitempty"`
+	Spent  []Units    `cbor:"4,keyasint,omitempty"` // of each of the plan's budgets
+	Signed uint32     `cbor:"5,keyasint,omitempty"` // transfers, without their fee bumps
+}
+
+// rescueCharge marks a signing that an open rescue has allowed.
+type rescueCharge struct {
+	Opened uint64 `cbor:"1,keyasint,omitempty"`
+	Cost   Units  `cbor:"2,keyasint,omitempty"` // the highest of its transactions
+}
+
+// RescueAt is the rescue that is open at a time; nil if there is none.
+func (w *Wallet) RescueAt(now Time) *OpenRescue {
+	if w.Rescue == nil || !now.Before(w.Rescue.Until) {
+		return nil
+	}
+	return w.Rescue
+}
+
+// Range is the number of address indexes that a node must be able to derive. It changes only with Revision, or shrinks.
+func (w *Wallet) Range() uint32 {
+	if w.Rescue == nil {
+		return w.Rules.Addresses
+	}
+	return max(w.Rules.Addresses, w.Rescue.Plan.Addresses)
+}
+
+// RescueSpent is what the wallet's rescue has spent of its budget number i.
+func (w *Wallet) RescueSpent(i int) Decimal {
+	return decimalOf(w.Rescue.Spent[i].Int(), w.chain(w.Rescue.Plan.Budgets[i].ChainID).coin().Decimals)
+}
+
+// SetRescue opens a rescue of a wallet that is compromised or deactivated, in place of any other one. Without a plan it closes it.
+type SetRescue struct {
+	Name   KeyName     `cbor:"1,keyasint,omitempty"`
+	Plan   *RescuePlan `cbor:"2,keyasint,omitempty"`
+	Reason string      `cbor:"3,keyasint,omitempty"`
+}
+
+func (c SetRescue) key() KeyName { return c.Name }
+func (c SetRescue) urgent() bool { return c.Plan == nil }
+
+// basis: an approval must not undo a later closing.
+func (c SetRescue) basis(s *State) any { return s.Wallets().Of(c.Name).Revision }
+
+// replay has nothing to do, because a new epoch holds the wallet, and its release closes the rescue.
+func (c SetRescue) replay(*restore) Taken { return Taken{} }
+
+func (c SetRescue) words() []string {
+	all, p := []string{"name: " + string(c.Name)}, cmp.Or(c.Plan, &RescuePlan{})
+	on := func(chain uint64) string {
+		if chain == 0 {
+			return ""
+		}
+		return " on chain " + formatUint(chain)
+	}
+	all = append(all, "pays: any amount of any asset to "+p.To, "signed by: "+string(p.By), "open for: "+p.For.String())
+	if p.Addresses > 0 {
+		all = append(all, fmt.Sprintf("addresses: the first %d", p.Addresses))
+	}
+	for _, b := range p.Budgets {
+		all = append(all, fmt.Sprintf("fees and top-ups at most: %s of the chain's own coin%s", b.Amount, on(b.ChainID)))
+	}
+	for _, call := range p.Calls {
+		all = append(all, fmt.Sprintf("calls: %s%s with 0x%x", call.Contract, on(call.ChainID), call.Data))
+	}
+	if c.Reason != "" {
+		all = append(all, "reason: "+c.Reason)
+	}
+	return all
+}
+
+func (c SetRescue) apply(x *execution) error {
+	s := x.state
+	key, was, err := s.Wallets().find(c.Name)
+	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
+		return err
+	}
+	next, told := *was, Event{Subject: keySubject(key.Name), SubjectID: string(key.ID), To: "closed", Reason: c.Reason}
+	next.Rescue, next.Revision = nil, x.index // so that no signature leaves under the earlier rescue
+	if x.asked = true; c.Plan == nil && was.RescueAt(s.now) == nil {
+		return refuse(CodeConflict, "wallet %s has no open rescue", c.Name)
+	}
+	if p := c.Plan; p != nil {
+		if err := p.check(s, key, was); err != nil {
+			return err
+		}
+		const why = "this opens every transfer to the wallet's rescue address"
+		ofClass := s.Approvals().For(OpSignRescue.Deed(), s.Classes().Record(key.Class))
+		if err := x.need(why, append(ofClass, s.Wallets().approval(was.Rules.Approvers))...); err != nil {
+			return err
+		}
+		next.Rescue = &OpenRescue{Plan: *p, Opened: x.index, Until: s.now.Add(p.For), Spent: make([]Units, len(p.Budgets))}
+		told.To, told.Detail = "open", fmt.Sprintf("by=%s to=%s until=%s", p.By, p.To, stamp(next.Rescue.Until))
+	}
+	k := *key
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	s.setKey(k)
+	s.wallets.Set(c.Name, &next)
+	x.result.KeyID = k.ID
+	x.emit(told)
+	return nil
+}
+
+func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
+	who, err := ParseWho(string(p.By))
+	switch {
+	case k.SignsBy() != OpSignRescue:
+		return refuse(CodeState, "wallet %s is %s, and only one that is compromised or deactivated is rescued: see conclave key revoke",
+			k.Name, k.PrimaryVersion().State)
+	case s.Wallets().Held(w):
+		return refuse(CodeState, "wallet %s is held: have its approvers release it first (conclave wallet release %[1]s)", k.Name)
+	case w.Rules.Rescue == "":
+		return refuse(CodeState, "the rules of wallet %s have no rescue address: add one with its approvers (conclave wallet set-rules)", k.Name)
+	case p.To != w.Rules.Rescue:
+		return refuse(CodeConflict, "the rescue address of wallet %s is %s, not %q", k.Name, w.Rules.Rescue, clip(p.To))
+	case err != nil || who != p.By || who.IsGroup():
+		return invalid("a rescue names the one identity that signs, and %q is none", clip(string(p.By)))
+	case p.For < time.Minute || p.For > MaxRescue || p.For%time.Millisecond != 0:
+		return invalid("a rescue is open for between 1 minute and 7 days, not for %s", p.For)
+	case w.Account.HD() != (p.Addresses > 0) || p.Addresses > MaxAddresses:
+		return invalid("only an HD wallet has a range of addresses, which has 1 to %d indexes", uint32(MaxAddresses))
+	case len(p.Budgets) == 0:
+		return invalid("a rescue needs a budget for fees and top-ups")
+	}
+	family := w.Account.Chain.row()
+	for i, b := range p.Budgets {
+		switch {
+		case family.has(fieldChainID) && b.ChainID == 0:
+			return invalid("a budget needs its chain id")
+		case !family.has(fieldChainID) && b.ChainID != 0:
+			return invalid("a %s wallet has no chain ids", family.title)
+		case p.budget(b.ChainID) != i || b.Amount == "":
+			return invalid("%s needs exactly one budget, with an amount", w.Account.Chain.chainName(b.ChainID))
+		}
+		if err := b.Amount.check("the budget", w.chain(b.ChainID).coin().Decimals); err != nil {
+			return err
+		}
+	}
+	for _, c := range p.Calls {
+		decoded := decodedMethods[fmt.Sprintf("0x%x", c.Data[:min(len(c.Data), 4)])]
+		switch {
+		case !family.has(fieldCalls):
+			return invalid("a %s wallet makes no calls", family.title)
+		case !isAddress(c.Contract) || len(c.Data) == 0 || len(c.Data) > MaxCalldata:
+			return invalid("a call needs a contract, and 1 to %d bytes of data", MaxCalldata)
+		case decoded != "":
+			return invalid("%s cannot be named as a call; a rescue allows transfers of tokens to its address anyway", decoded)
+		case p.budget(c.ChainID) < 0:
+			return invalid("the call of %s is on a chain without a budget", c.Contract)
+		}
+	}
+	return p.By.known(s)
+}
+
+// budget is the position of a chain's budget; -1 if it has none.
+func (p *RescuePlan) budget(chain uint64) int {
+	return slices.IndexFunc(p.Budgets, func(b RescueBudget) bool { return b.ChainID == chain })
+}
+
+// names reports whether the transfer is one of the calls of a rescue, which may be nil.
+func (r *OpenRescue) names(t *Transfer) bool {
+	return r != nil && t.Kind == KindCall && len(t.Payments) == 0 && slices.ContainsFunc(r.Plan.Calls, func(c RescueCall) bool {
+		return c.ChainID == t.ChainID && c.Contract == t.Contract && bytes.Equal(c.Data, t.Data)
+	})
+}
+
+// byOpenRescue lets the open rescue allow a transaction that byRescue has accepted. Otherwise it says why that needs its own approval.
+func (d *decision) byOpenRescue() (why string) {
+	r, t := d.wallet.RescueAt(d.state.now), &d.Transfer
+	i, cost := r.Plan.budget(t.ChainID), new(big.Int).Set(d.fee)
+	if i < 0 {
+		return "the open rescue has no budget for " + d.chainName()
+	}
+	for _, p := range t.Payments {
+		_, listed := d.chain.asset(p.Token)
+		_, open := d.allowance(d.state, p)
+		switch {
+		case p.revokes() && (listed || open), !p.revokes() && p.To == r.Plan.To: // see touchedLimits
+		case p.Own && p.Token == "":
+			cost.Add(cost, p.Amount.Int())
+		default:
+			return "the open rescue covers neither tokens to the wallet's own addresses, nor allowances of unlisted tokens"
+		}
+	}
+	charged, transfers := new(big.Int), 0 // transactions that exclude each other count once
+	for _, g := range d.before.Signings {
+		if g.Rescue != nil && g.Rescue.Opened == r.Opened {
+			if transfers++; g.Rescue.Cost.Int().Cmp(charged) > 0 {
+				charged = g.Rescue.Cost.Int()
+			}
+		}
+	}
+	if charged.Cmp(cost) > 0 {
+		cost = charged
+	}
+	next, spent := *r, new(big.Int).Add(r.Spent[i].Int(), new(big.Int).Sub(cost, charged))
+	if d.known == nil {
+		next.Signed++
+	}
+	switch budget := r.Plan.Budgets[i].Amount; {
+	case budget.exceededBy(spent, d.chain.coin().Decimals):
+		return fmt.Sprintf("the open rescue has spent %s of its budget of %s, which does not cover this", d.wallet.RescueSpent(i), budget)
+	case d.known == nil && (transfers >= maxSignings || next.Signed > MaxSpends): // only its own, which no other client can fill
+		return "the open rescue has signed too many transfers"
+	}
+	next.Spent = slices.Clone(r.Spent)
+	next.Spent[i] = UnitsOf(spent)
+	d.rescue, d.signing.Rescue = &next, &rescueCharge{Opened: r.Opened, Cost: UnitsOf(cost)}
+	return ""
+}
