@@ -73,7 +73,8 @@ func verifyNode(chain []*x509.Certificate, verify func([]*x509.Certificate) erro
 	if refused := verify(chain); refused != nil {
 		if bytes.Equal(chain[0].RawIssuer, chain[0].RawSubject) && err == nil && id.role == "node" && (cluster == "" || id.cluster == cluster) {
 			return fmt.Errorf("%w: node %s has no certificate from the cluster's CA, so it is the witness, or not admitted yet; call another "+
-				"node, or have custodians admit it with: conclave ceremony roster --admit %s --identity FILE", errNotANode, id.name, id.name)
+				"node, or have custodians admit it with: conclave ceremony roster --admit %s --identity FILE. If it was just restored or "+
+				"recovered, it only needs: conclave ceremony unseal", errNotANode, id.name, id.name)
 		}
 		return fmt.Errorf("%w: %w", errNotANode, refused)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
 // TestARestoreSaysWhichKeysDoNotWork: those that are lost with an increment, wallets, and those with a usage limit.
@@ -116,6 +118,10 @@ func TestAReleaseOfLimitsKeepsWhatIsKnown(t *testing.T) {
 				t.Errorf("%s before the release: %v", name, err)
 			}
 		}
+		w.within(2*time.Minute, "an alert about the held limits", func() bool {
+			time.Sleep(time.Second) // of the bubble's clock
+			return slices.ContainsFunc(w.status(n1).Alerts, func(a alert.Alert) bool { return strings.Contains(a.What, "--limits") })
+		})
 		w.must(order(fsm.ReleaseKeys{Class: "capped", Limits: true}))
 		w.must(errors.Join(sign(n1, "class"), order(fsm.ReleaseKeys{Name: "bytes", Limits: true}), sign(n1, "bytes")))
 		if err := sign(n1, "life"); !spent(err) {

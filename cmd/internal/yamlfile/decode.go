@@ -103,7 +103,8 @@ func (c *checker) check(n *yaml.Node, t reflect.Type, field string) {
 	case kind == reflect.Interface:
 	case n.ShortTag() == nullTag:
 		if n.Value == "" || c.Nullable == nil || !c.Nullable(field) {
-			c.doubt(n, fmt.Sprintf(` has no value for %.40s: write [], {} or "" for none, or remove the line`, field), "it is ignored")
+			const format = ` has no value for %.40s: give it one ([], {} or "" if it may be empty), or remove the line`
+			c.doubt(n, fmt.Sprintf(format, field), "it is ignored")
 		}
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[yaml.Unmarshaler]()):
 		c.scalar(n, t, field)

@@ -29,7 +29,7 @@ var EventRules = []EventRule{
 		"either the key is misused, or legitimate requests will soon be refused", suspend},
 	{fsm.CompromisedTried, "a compromised key was tried", "the caller is an attacker, or has not moved to the key's new version", deny},
 	{fsm.RevokedCredential, "a revoked credential was tried",
-		"a program was not given its new credential, or an attacker has the old one and may have others", revoke},
+		"a program was not given its new credential, or an attacker has the old one and may have others", revokeOthers},
 }
 
 // EventRuleOf finds the row of a kind.
@@ -94,6 +94,14 @@ func deny(m *fsm.Misuse) string {
 		return "conclave incident " + string(m.Key)
 	}
 	return fmt.Sprintf("conclave deny %s %s %s%s", fsm.Quoted(fsm.WhoOf(m.Who)), fsm.RoleUser, m.Key, reason(m))
+}
+
+// revokeOthers is for an identity that may have no valid credential left.
+func revokeOthers(m *fsm.Misuse) string {
+	if command := revoke(m); command != investigate(m) {
+		return command + "   # an administrator's step, if the identity has other credentials; this one is refused already"
+	}
+	return investigate(m)
 }
 
 // revoke takes every credential from the identity.

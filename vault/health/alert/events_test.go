@@ -33,7 +33,7 @@ func TestAnEventOffersACommandThatFitsItsCause(t *testing.T) {
 		`usage list --result refused`:                            {Kind: fsm.DestructionTried, Folded: true},
 	} {
 		m.ID = "1"
-		if _, next := alert.DescribeEvent(&m); next != "conclave "+want {
+		if _, next := alert.DescribeEvent(&m); strings.Split(next, "   # ")[0] != "conclave "+want {
 			t.Errorf("%+v: %s", m, next)
 		}
 	}

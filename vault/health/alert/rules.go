@@ -59,6 +59,8 @@ type Facts struct {
 // status, so that both evaluate the same predicates.
 type Summary struct {
 	NoMaster, Exposed, Rotating, Held, RosterDiffers bool
+	// LimitsHeld and WalletsHeld also follow a recovery. The status does not report them.
+	LimitsHeld, WalletsHeld bool
 	// AdministratorsUntil is when the last administrator's certificate expires; zero if none is valid.
 	AdministratorsUntil time.Time
 	// Names counts the keys and the destroyed keys.
@@ -273,8 +275,7 @@ var Rules = []Rule{
 		}},
 	{Name: "keys-held", Severity: Warning, Cluster: true, slow: true,
 		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
-		read: func(f *Facts) { f.Held = !f.State.HeldSince().IsZero() },
-		what: func(f Facts) string { return when(f.Held, "keys are held after a recovery") }},
+		read: readHeld, what: held},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
 		what: func(f Facts) string {

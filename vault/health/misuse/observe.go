@@ -74,6 +74,7 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 		return all
 	}
 	switch {
+	case hasCode(c.Err, fsm.CodeBudget) && s.Ledger().Unaccounted(k): // a restore has caused it, and keys-held says so
 	case hasCode(c.Err, fsm.CodeBudget):
 		found(fsm.LimitExhausted, 0, "")
 	case k.Kind().Marks.Wallet && (refused(c.Err) || errors.Is(c.Err, guard.ErrNotFound)): // by its address, without the right

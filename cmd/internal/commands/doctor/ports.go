@@ -329,7 +329,8 @@ func (c *checkup) alerts(s *vaultpb.StatusReply) Result {
 		names = append(names, quote.Line(a.GetName()))
 	}
 	for _, is := range advice.Conditions(s, c.now()) {
-		if !(alert.Alert{Name: is.Name}).IsNotice() {
+		// The status gives every trouble of a log or its archive as usage-log-full. The check of the node quotes it.
+		if !(alert.Alert{Name: is.Name}).IsNotice() && is.Name != "usage-log-full" {
 			names = append(names, is.Name)
 		}
 	}

@@ -353,6 +353,9 @@ func (r Reach) held(ctx context.Context, name string, limits bool) (names []stri
 func (r Reach) Release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) error {
 	before, listErr := r.held(ctx, req.GetName(), req.GetLimits())
 	reply, err := r.Client.ReleaseKeys(ctx, req)
+	if err == nil || kind.Of(err) == kind.Conflict {
+		defer r.warnOfHeldLimits(ctx, req)
+	}
 	if err != nil {
 		return err
 	}
@@ -375,10 +378,6 @@ func (r Reach) Release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) err
 		r.Env.Say("released the usage limits of %s", Amount(len(released), "key", "keys"))
 	default:
 		r.Env.Say("released %s", Amount(len(released), "key", "keys"))
-	}
-	if limited, _ := r.held(ctx, req.GetName(), true); len(limited) > 0 && !req.GetLimits() { // the release is done, whatever this says
-		r.Env.Say("warning: the usage limits of %s, such as %s, are still held: conclave key release --limits",
-			Amount(len(limited), "key", "keys"), limited[0])
 	}
 	if r.Env.Structured() {
 		return r.Env.Print(cli.Message(reply.ProtoReflect()).With("released", released))
@@ -405,4 +404,12 @@ func AllGrants(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsReque
 
 func IsGood(r *vaultpb.Certificate) bool {
 	return !r.GetRevoked() && r.GetNotAfter().AsTime().After(time.Now())
+}
+
+// warnOfHeldLimits follows a release, and also its refusal, which says that no key is held.
+func (r Reach) warnOfHeldLimits(ctx context.Context, req *vaultpb.ReleaseKeysRequest) {
+	if limited, _ := r.held(ctx, req.GetName(), true); len(limited) > 0 && !req.GetLimits() {
+		r.Env.Say("warning: the usage limits of %s, such as %s, are still held: conclave key release --limits",
+			Amount(len(limited), "key", "keys"), limited[0])
+	}
 }
