@@ -27,12 +27,12 @@ func RaisableTo(s *vaultpb.StatusReply) uint32 {
 func Notices(s *vaultpb.StatusReply) []string {
 	next := RaisableTo(s)
 	if s.GetWallets() > 0 && s.GetFeatureLevel() < fsm.WayOutLevel {
-		first := ""
-		if next == 0 {
-			first = " once every node is upgraded and answers"
+		step := "now, which ends the rollback: conclave level raise"
+		if next == 0 { // the command would be refused
+			step = "as soon as every node is upgraded and answers"
 		}
 		return []string{fmt.Sprintf("the cluster has wallets, and below feature level %d a compromised client can get round a limit or "+
-			"block a cancellation; raise the level soon%s, which ends the rollback: conclave level raise", fsm.WayOutLevel, first)}
+			"block a cancellation; raise the level %s", fsm.WayOutLevel, step)}
 	}
 	if next == 0 {
 		return nil

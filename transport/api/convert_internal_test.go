@@ -65,6 +65,7 @@ func conversions() map[string]conversion {
 		"key": {key, func() proto.Message {
 			pb := keyToPB(*key)
 			addObject(pb, key, 0)
+			pb.Decoy = true // the handlers set it, for overseers only
 			if pb.Object != nil {
 				pb.Object.State = "" // which follows from the versions too
 			}
@@ -73,7 +74,7 @@ func conversions() map[string]conversion {
 			map[string][]string{
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},
 				"exportable": {"NeverExportable"}, "held": {}, "lockdown": {}, "derived": {"Derivation"}, "convergent": {"Derivation"},
-				"tang_networks": {"Tang"}, "kind": {}, // a key with all marks at once stays of no known kind
+				"decoy": {}, "tang_networks": {"Tang"}, "kind": {}, // a key with all marks at once stays of no known kind
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows"}},
 		"version": {version, usedVersion, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
@@ -369,10 +370,11 @@ func TestChangeFromPB(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
 	r := &vaultpb.ChangeKeyRequest{
 		RequestId: "id", Name: "a/b", Version: 7, Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "lost laptop",
-		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour),
+		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true,
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := fsm.ChangeKey{Name: "a/b", Version: 7, Action: fsm.ActionCompromise, Reason: "lost laptop", OccurredAt: fsm.TimeOf(at), After: 36 * time.Hour}
+	want.RefuseSignatures = true
 	if diff := cmp.Diff(want, changeFromPB(r)); diff != "" {
 		t.Error(diff)
 	}

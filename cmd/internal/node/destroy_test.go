@@ -274,6 +274,10 @@ func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
 		keys := [][]byte{c.doom("k0", 7), c.doom("k1", 14)}
 		for i, away := range []struct{ leave, comeBack func(fsm.NodeID) }{{w.kill, func(id fsm.NodeID) { w.restart(id) }}, {w.isolate, w.rejoin}} {
 			name := fsm.KeyName(fmt.Sprint("k", i))
+			// Look before it leaves: on its return it may install a snapshot, which can overwrite the key by chance.
+			if n3 := w.node("n3"); len(w.robbed(n3).finds(keys[i], n3.cfg.DataDir)) == 0 {
+				t.Errorf("key %s is not on its disk, so nothing is proved", name)
+			}
 			away.leave("n3")
 			gone.Store(true)
 			time.Sleep(5 * time.Second) // of the bubble's clock
@@ -291,9 +295,6 @@ func TestAnAbsentNodeErasesBeforeItServes(t *testing.T) {
 			}
 			if standing := w.statusOf("n3").Standing; standing == "serving" || n3.vault.Seal.Holds() && !n3.facts().NoLease {
 				t.Errorf("the status says %q, or its alerts take it for serving", standing)
-			}
-			if len(w.robbed(n3).finds(keys[i], n3.cfg.DataDir)) == 0 {
-				t.Error("the key is not on its disk, so nothing is proved")
 			}
 			gone.Store(false)
 			w.within(5*time.Second, "n3 serves", func() bool { return w.signs(n3, "pay") })
