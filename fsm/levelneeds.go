@@ -29,7 +29,7 @@ func (d *Deed) Level() uint32 {
 // Admits reports whether the cluster's feature level allows a command: CodeOK, or the refusal that applying it would give. A proposer
 // must ask first, because a node of an older release stops at a command or a field that it does not know.
 func (s *State) Admits(c Command) Result {
-	return needOf(c, DeedOf(c)).at(s.FeatureLevel())
+	return needOf(c, DeedOf(c)).or(needOfDestinations(c)).at(s.FeatureLevel())
 }
 
 // Requires is Admits for a feature that is not a command, such as a call between nodes. what names the feature in the refusal.
@@ -81,9 +81,9 @@ func (n need) or(other need) need {
 	return n
 }
 
-// needOf is the highest level that a command needs, by its action, by a field that is set, or by a destination.
+// needOf is the highest level that a command needs, by its action or by a field that is set.
 func needOf(c Command, d *Deed) need {
-	action := need{d.Level(), string(d.Action)}.or(needOfDestinations(c))
+	action := need{d.Level(), string(d.Action)}
 	if field := needOfValue(reflect.ValueOf(c)); field.level > action.level {
 		return need{field.level, fmt.Sprintf("%s with %s", d.Action, field.what)}
 	}

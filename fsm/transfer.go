@@ -68,11 +68,11 @@ func (p Payment) destination() string {
 // revokes reports whether the payment only sets an allowance to zero.
 func (p Payment) revokes() bool { return p.Allowance != NoAllowance && p.Amount == "" }
 
-func (p Payment) valid() bool {
-	return (p.Token == "" || isAddress(p.Token)) && isDestination(p.To) && p.Amount.valid() && p.Allowance <= AddsAllowance
+func (p Payment) valid(payable func(string) bool) bool {
+	return (p.Token == "" || isAddress(p.Token)) && payable(p.To) && p.Amount.valid() && p.Allowance <= AddsAllowance
 }
 
-func (t *Transfer) check() error {
+func (t *Transfer) check(payable func(string) bool) error {
 	malformed := func(s string, valid bool) bool { return s != "" && !valid }
 	switch {
 	case len(t.Payments) > MaxPayments:
@@ -85,7 +85,7 @@ func (t *Transfer) check() error {
 		return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
 	case !slices.Contains(transferKinds, t.Kind), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
 		malformed(t.Method, isWord(t.Method, maxShort)), len(t.Inner) > MaxPayments,
-		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid() }):
+		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid(payable) }):
 		return invalid("the decoded transfer is malformed")
 	}
 	return validText("the withdrawal id", t.Withdrawal, maxShort)

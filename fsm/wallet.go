@@ -169,7 +169,7 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 	case x.state.wallets.Len() >= MaxWallets:
 		return refuse(CodeLimit, "there are %d wallets, which is the limit: an HD wallet has many addresses", MaxWallets)
 	}
-	if err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.Check(a)); err != nil {
+	if err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.check(a, x.state.destinations())); err != nil {
 		return err
 	}
 	if from.elsewhere() && x.state.hasPrivateKey(c.Material.PublicKey) {

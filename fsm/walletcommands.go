@@ -20,7 +20,7 @@ func (c SetWalletRules) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(c.Rules.Check(was.Account), ValidReason(c.Reason)); err != nil {
+	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinations()), ValidReason(c.Reason)); err != nil {
 		return err
 	}
 	if c.Rules.Approvers != was.Rules.Approvers {

@@ -50,7 +50,7 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
-	if err := c.check(); err != nil {
+	if err := c.check(ws.state.destinations()); err != nil {
 		return d, err
 	}
 	d.prepare()

@@ -12,10 +12,17 @@ const (
 // isDestination accepts what could be an address that is paid, and cannot be taken for a group.
 func isDestination(s string) bool { return len(s) >= minDestination && isWord(s, maxDestination) }
 
+// destinations returns the check of a destination at the cluster's feature level.
+func (s *State) destinations() func(string) bool {
+	if s.FeatureLevel() < shortDestinationLevel {
+		return isAddress
+	}
+	return isDestination
+}
+
 func isShortDestination(s string) bool { return !isAddress(s) && isDestination(s) }
 
-// needOfDestinations keeps short destinations out of the log while replicas of level 2, which refuse them, may apply it. No release
-// of that level proposes one.
+// needOfDestinations lets a node say why it does not propose a short destination. Replicas of level 2 refuse it as malformed.
 func needOfDestinations(c Command) need {
 	var short bool
 	switch c := c.(type) {

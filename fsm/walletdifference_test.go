@@ -121,7 +121,10 @@ func TestShortDestinationsNeedLevel3(t *testing.T) {
 	x, pay := newExchange(t, hotRules()), ether(0, "1", anchor)
 	created := walletKey("other", fsm.Ethereum, rescue)
 	for _, c := range []fsm.Command{pay, fsm.SignRescue(pay), setRules(rescue), setRules(listed), created, fsm.ImportKey{Key: created}} {
-		x.turnsDown(c, fsm.CodeUnsupported, "needs feature level 3")
+		if r := x.m.State().Admits(c); !strings.Contains(r.Message, "needs feature level 3") {
+			t.Errorf("a node would propose %T: %+v", c, r)
+		}
+		x.turnsDown(c, fsm.CodeInvalid, "") // as release 0.3 does
 	}
 	x.raiseTo(3)
 	x.must(created)

@@ -170,7 +170,9 @@ func findCall(rules []CallRule, contract, method string) (CallRule, bool) {
 func (a Asset) format(n *big.Int) string { return string(decimalOf(n, a.Decimals)) + " " + a.Symbol }
 
 // Check refuses rules that a wallet of this account cannot have. It needs no state, so a client can run it too.
-func (r *WalletRules) Check(a Account) error {
+func (r *WalletRules) Check(a Account) error { return r.check(a, isDestination) }
+
+func (r *WalletRules) check(a Account, payable func(string) bool) error {
 	family := a.Chain.row()
 	switch {
 	case family.level == 0:
@@ -185,7 +187,7 @@ func (r *WalletRules) Check(a Account) error {
 		return invalid("messages: a %s wallet signs no messages", family.title)
 	case slices.Contains(r.Messages, ""):
 		return invalid("messages: an empty beginning would allow every message")
-	case r.Rescue != "" && !isDestination(r.Rescue):
+	case r.Rescue != "" && !payable(r.Rescue):
 		return invalid("rescue: %q is not an address", clip(r.Rescue))
 	}
 	if size := len(must(encoding.Marshal(r))); size > maxRules {
@@ -199,14 +201,14 @@ func (r *WalletRules) Check(a Account) error {
 		if r.Chain(c.ChainID) != c {
 			return invalid("chains: %s is listed twice", a.Chain.chainName(c.ChainID))
 		}
-		if err := cmp.Or(family.checkFields(c), a.Chain.view(c).check()); err != nil {
+		if err := cmp.Or(family.checkFields(c), a.Chain.view(c).check(payable)); err != nil {
 			return invalid("chains[%d]: %v", i, err)
 		}
 	}
 	return nil
 }
 
-func (c chainView) check() error {
+func (c chainView) check(payable func(string) bool) error {
 	switch {
 	case c.Fees.PerTransaction == "" || c.Fees.PerPeriod == "":
 		return invalid("fees needs per_transaction and per_period, because fees alone can empty a wallet")
@@ -226,7 +228,7 @@ func (c chainView) check() error {
 	}
 	grouped := map[[2]string]bool{}
 	for i, l := range c.Limits {
-		if err := l.check(c, grouped); err != nil {
+		if err := l.check(c, grouped, payable); err != nil {
 			return invalid("limits[%d]: %v", i, err)
 		}
 	}
@@ -266,7 +268,7 @@ func checkCalls(field string, rules []CallRule) error {
 }
 
 // check adds the limit's destinations to grouped, which has those of the limits before it.
-func (l Limit) check(c chainView, grouped map[[2]string]bool) error {
+func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(string) bool) error {
 	a, known := c.assetNamed(l.Asset)
 	switch {
 	case !known:
@@ -279,7 +281,7 @@ func (l Limit) check(c chainView, grouped map[[2]string]bool) error {
 		return invalid("confirmed_by is not an Ed25519, P-256 or P-384 public key")
 	}
 	for _, to := range l.To {
-		if group := to == ToAny || to == ToOwn; group && len(l.To) > 1 || !group && !isDestination(to) {
+		if group := to == ToAny || to == ToOwn; group && len(l.To) > 1 || !group && !payable(to) {
 			return invalid("to must be a list of addresses, or only %s, or only %s", ToAny, ToOwn)
 		}
 		if grouped[[2]string{l.Asset, to}] {

@@ -81,7 +81,7 @@ func (x *execution) withTerms() Command {
 	return c.Command(x.deed.Action)
 }
 
-func (c *SignTransfer) check() error {
+func (c *SignTransfer) check(payable func(string) bool) error {
 	malformed := func(consumed string) bool { return !isWord(consumed, maxDestination) }
 	if len(c.Consumes) == 0 || len(c.Consumes) > maxInputs || slices.ContainsFunc(c.Consumes, malformed) || !c.Fee.valid() ||
 		c.Fee != "" && c.Size == 0 || c.ID != "" && !isWord(c.ID, maxShort) {
@@ -90,7 +90,7 @@ func (c *SignTransfer) check() error {
 	if at := c.Confirmation.IssuedAt; at < 0 || at > int64(lastInstant)/1000 || len(c.Confirmation.Signature) > maxRecipient {
 		return invalid("the confirmation needs a time in Unix seconds, and a signature of at most %d bytes", maxRecipient)
 	}
-	return c.Transfer.check()
+	return c.Transfer.check(payable)
 }
 
 func (c SignTransfer) sign(x *execution) error {

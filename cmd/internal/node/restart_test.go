@@ -64,9 +64,10 @@ func TestARollingRestartNeedsNobody(t *testing.T) {
 			if n := len(w.logged(w.node("n1"), "node.restart", "")); n != 2*size {
 				t.Errorf("%d events of %d restarts", n, 2*size)
 			}
-			if st := w.statusOf("n2"); st.RestartedAt.IsZero() || len(st.RestartKeepers) != size-1 || st.RestartTrouble != "" {
-				t.Errorf("%+v", st)
-			}
+			w.within(15*time.Second, "the status shows the restart of n2, and who keeps its key", func() bool {
+				st := w.statusOf("n2") // another node may miss one status
+				return !st.RestartedAt.IsZero() && len(st.RestartKeepers) == size-1 && st.RestartTrouble == ""
+			})
 		})
 	}
 }
